@@ -144,7 +144,7 @@ def fetch_backup_details(selection: Selection) -> Details:
                 when = times.format_when(good.archive_time)
                 # A missing task may have destroyed that machine and reused its ID.
                 owner = "under the ID of" if history.complete_since > good.end_time else "of"
-                note = f"A backup {owner} {{}} ended {when}. Later ones could not be checked"
+                note = f"A backup {owner} {{}} was made {when}. Later ones could not be checked"
             reason = _describe_missing_backups(history, machine)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not (results or lacks_jobs):

@@ -58,4 +58,4 @@ def test_an_old_backup_belongs_to_the_machine_if_no_task_is_missing(ask):
     text = ask(
         add_backup_task(NOW - 2 * DAY, 100, id="100"), *later, tool="list_machines", name="web"
     ).text
-    assert "A backup of VM 100 (web) ended" in text
+    assert "A backup of VM 100 (web) was made" in text

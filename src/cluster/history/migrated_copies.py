@@ -53,7 +53,7 @@ def probe_migration_unread(history: TaskHistory, machine: Machine) -> bool:
 
 
 def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:
-    """Whether a machine is a copy or may be one, so that nobody must be told to start it."""
+    """Whether a machine may be the stopped copy of a guest on another cluster."""
     return (
         fetch_remote_migration(history, machine) is not None
         or probe_copy_or_clone(history, machine)

@@ -58,7 +58,7 @@ def explain_blocking_backup(history: TaskHistory, task: Task) -> str:
         f"A backup task is still running on {task.node}, since {since}, and holds the backup lock."
     )
     if may_be_stuck(history, task):
-        text += " The job cannot run there until it ends, so check that task's log."
+        text += " No other backup can run there until it ends, so check that task's log."
     return text
 
 

@@ -1,8 +1,10 @@
 """Where to look for the cause of a stop that has no task: the node's memory and its journal."""
 
+from ...cluster.history.lifetimes import find_node_at
 from ...cluster.history.stop_times import StopWindow
 from ...cluster.history.stops import Stop, StopCause
 from ...cluster.nodes.load import NODE_RRD_DAY, fetch_memory_before
+from ...cluster.tasks.task_lists import TaskHistory
 from ...models import ProxmoxError, share
 from ...text.formatting import format_bytes, format_percent
 from ...text.times import MINUTE, TimeFormatter
@@ -13,20 +15,21 @@ MAX_MEMORY_FIGURES = 3  # in one finding
 JOURNAL_MARGIN = 5 * MINUTE
 
 
-def explain_memory_before_stops(reader: ClusterReader, stops: list[Stop]) -> str:
+def explain_memory_before_stops(history: TaskHistory, stops: list[Stop]) -> str:
     """Give the memory usage of the nodes just before their VMs stopped, where it was high."""
+    reader = history.reader
     vm_stops = [
-        stop
+        (stop, _find_node(history, stop))
         for stop, window in _list_unexplained(stops)
         if stop.machine.type == "qemu" and window.is_exact
     ]
-    reader.prefetch(NODE_RRD_DAY, nodes={stop.run.node for stop in vm_stops})
+    reader.prefetch(NODE_RRD_DAY, nodes={node for _, node in vm_stops})
     sentences = []
-    for stop in vm_stops:
-        memory = fetch_memory_before(reader, stop.run.node, stop.time)
+    for stop, node in vm_stops:
+        memory = fetch_memory_before(reader, node, stop.time)
         ratio = share(memory.total - memory.free, memory.total) if memory else 0
         if memory and ratio >= HIGH_MEMORY_RATIO:
-            figure = f"the memory of {stop.run.node} was {format_percent(ratio)} used"
+            figure = f"the memory of {node} was {format_percent(ratio)} used"
             if memory.zfs_cache:
                 figure += f", including {format_bytes(memory.zfs_cache)} of ZFS cache"
             subject = f"the stop of {stop.machine.short}" if len(stops) > 1 else "the stop"
@@ -34,7 +37,7 @@ def explain_memory_before_stops(reader: ClusterReader, stops: list[Stop]) -> str
     return " ".join(sentences[:MAX_MEMORY_FIGURES])
 
 
-def explain_journal_search(reader: ClusterReader, stops: list[Stop]) -> str:
+def explain_journal_search(history: TaskHistory, stops: list[Stop]) -> str:
     """Give the command that shows the journal around the latest unexplained stop, if there is one.
 
     With -k, journalctl would show only the current boot, and no messages of QEMU or LXC.
@@ -43,7 +46,8 @@ def explain_journal_search(reader: ClusterReader, stops: list[Stop]) -> str:
     if not unexplained:
         return ""
     stop, window = max(unexplained, key=lambda pair: pair[0].time)
-    node = stop.run.node
+    reader = history.reader
+    node = _find_node(history, stop)
     since = _explain_journal_time(reader, node, window.earliest - JOURNAL_MARGIN)
     until = _explain_journal_time(reader, node, window.latest + JOURNAL_MARGIN)
     process = f"the process of {stop.machine.short}" if len(stops) > 1 else "its process"
@@ -51,6 +55,13 @@ def explain_journal_search(reader: ClusterReader, stops: list[Stop]) -> str:
         f"To look for a kill or an exit of {process}, run on {node}: "
         f'journalctl --since "{since}" --until "{until}"'
     )
+
+
+def _find_node(history: TaskHistory, stop: Stop) -> str:
+    """Return the node on which a machine stopped. It may have been migrated since."""
+    if stop.run.start_task:
+        return stop.run.node
+    return find_node_at(history, stop.machine, stop.time) or stop.run.node
 
 
 def _list_unexplained(stops: list[Stop]) -> list[tuple[Stop, StopWindow]]:

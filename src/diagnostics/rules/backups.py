@@ -14,6 +14,7 @@ from ...cluster.backups.backups import (
 )
 from ...cluster.backups.runs import find_blocking_backup
 from ...cluster.backups.search import fetch_backup_logs
+from ...cluster.history.lifetimes import find_node_at
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ...cluster.tasks.vzdump_log import BackupLog
@@ -147,7 +148,9 @@ def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> st
         return ""
     history = context.fetch_history()
     for outcome in group:
-        if blocker := find_blocking_backup(history, outcome.machine.node, outcome.last.end_time):
+        time = outcome.last.end_time
+        node = find_node_at(history, outcome.machine, time) or outcome.machine.node
+        if blocker := find_blocking_backup(history, node, time):
             return f" {LOCK_EXPLANATION} {explain_blocking_backup(history, blocker)}"
     return f" {LOCK_EXPLANATION}"
 

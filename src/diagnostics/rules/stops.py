@@ -64,10 +64,8 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
 
 def _describe_old_stops(stops: list[Stop]) -> str:
     names = format_names_or_ids([stop.machine for stop in stops])
-    return (
-        f"Set to start at boot, but still stopped: {names}. "
-        f"Start {inflect(stops, 'it', 'them')} if still needed, or turn off Start at boot."
-    )
+    advice = inflect(stops, "Start it if it should run here", "Start them if they should run here")
+    return f"Set to start at boot, but still stopped: {names}. {advice}, or turn off Start at boot."
 
 
 def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
@@ -102,8 +100,8 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
         text = join_present(
             text,
             _explain_running_tasks(reader, machines),
-            explain_memory_before_stops(reader, group),
-            starts_at_boot and explain_journal_search(reader, group),
+            explain_memory_before_stops(context.fetch_history(), group),
+            starts_at_boot and explain_journal_search(context.fetch_history(), group),
             separator=" ",
         )
         severity = Severity.WARNING if starts_at_boot else Severity.NOTICE

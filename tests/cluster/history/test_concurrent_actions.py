@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import ROOT, START, add_task_at
+from tests.support.events import ROOT, START, add_task_at, forget_tasks_before
 from tests.support.overrides import ensure_response, set_resource, set_row
 from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import HOUR, add_backup_task
@@ -42,6 +42,10 @@ ACTIONS = {  # the cluster before and after
         [STOPPED, add_task_at(JUST_NOW, "qmstart", 100), set_vm("running", 1)],
     ),
     "a stop": ([RUNNING], [add_task_at(JUST_NOW, "qmstop", 100), set_vm("stopped")]),
+    "a stop after a forgotten start": (
+        [forget_tasks_before(-2 * HOUR), RUNNING],
+        [forget_tasks_before(-2 * HOUR), add_task_at(JUST_NOW, "qmstop", 100), set_vm("stopped")],
+    ),
     "a reboot": (
         [RUNNING],
         [

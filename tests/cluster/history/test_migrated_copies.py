@@ -91,6 +91,7 @@ OTHER_MACHINES = {
     "a container had its ID": [add_task_at(-DAY, "vzmigrate", 100, log=REMOTE_LOG)],
     "a clone whose log has no ID": [migrate(), add_task_at(-DAY, "qmclone", 900)],
     "a late clone has taken its ID": [migrate(), *map(clone_to, range(100, 120))],
+    "too many clones to read": [migrate(), *map(clone_to, range(100, 201))],
     "arrived": [migrate(log=(), node="pve2")],
     "there and back": [migrate(log=()), migrate(DAY, log=(), node="pve2")],
     "the way back has expired": [migrate(log=LOCAL_LOG)],

@@ -471,3 +471,9 @@ def test_other_checks_come_before_old_keys_and_decide_the_level(ask, level, seve
     assert problem.startswith(f"{severity}: Ceph reports HEALTH_ERR: 1 osds down")
     assert "Ceph also flags its old cephx key type" in problem
     assert "osd.0" not in problem
+
+
+def test_muted_key_checks_are_no_problem(ask):
+    checks = {"AUTH_INSECURE_SERVICE_KEY_TYPE": OLD_KEYS | {"muted": True}}
+    status = set_response(CEPH_STATUS_PATH, {"health": {"status": "HEALTH_OK", "checks": checks}})
+    assert not ask(RBD_STORAGE, status).data["attention"]

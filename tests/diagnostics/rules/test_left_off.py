@@ -219,8 +219,8 @@ def test_a_short_list_reports_an_old_failed_start_that_no_finding_has(ask):
 
 AGES = {"2 h": 2 * HOUR, "3 days": 3 * DAY, "9 days": 9 * DAY, "40 days": 40 * DAY}
 OLD_STOP_NOTICE = (
-    "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it if still needed, or "
-    "turn off Start at boot."
+    "NOTICE: Set to start at boot, but still stopped: VM 100 (web). Start it if it should run "
+    "here, or turn off Start at boot."
 )
 UNWANTED_ENDINGS = {
     "died": lambda at: [],

@@ -8,6 +8,7 @@ from tests.support.backup_nights import (
     add_running_backup,
     backup_scenario,
 )
+from tests.support.events import ROOT, add_task_at
 from tests.support.overrides import set_response
 from tests.support.periods import list_section, replay_state
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
@@ -95,3 +96,14 @@ def test_the_holder_of_the_lock_is_named_if_it_was_due_in_the_same_minute(ask_in
         ask_in_the_morning(add_running_backup(LAST_NIGHT), failure, name="101")
     )
     assert warning.endswith("holds the backup lock.")
+
+
+def test_a_backup_on_the_new_node_of_a_machine_is_not_blamed_for_the_lock(ask):
+    log = ["ERROR: can't acquire lock '/var/run/vzdump.lock' - got timeout"]
+    answer = ask(
+        add_task_at(-600, "vzdump", "", ROOT, status=None),
+        add_task_at(0, "vzdump", 100, node="pve2", status="unexpected status", log=log),
+        add_task_at(600, "qmigrate", 100, node="pve2"),
+    )
+    (warning,) = list_warnings(answer)
+    assert warning.endswith("a node runs only one at a time.")

@@ -122,7 +122,7 @@ def test_a_last_due_time_that_no_list_reaches_is_not_checked(ask_in_the_morning)
     assert "88 days" not in text
 
 
-BLOCKED = "The job cannot run there until it ends, so check that task's log."
+BLOCKED = "No other backup can run there until it ends, so check that task's log."
 
 
 def hang_backup(days):

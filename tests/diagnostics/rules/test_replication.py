@@ -276,3 +276,9 @@ def test_a_sync_that_hung_for_a_day_stays_critical_during_its_retries(ask):
     job = set_last_try(60, last_sync=NOW - 30 * HOUR, fail_count=1, error="got timeout")
     (problem,) = ask(*job, UNDER_HA).data["attention"]
     assert problem.startswith("CRITICAL")
+
+
+def test_a_retry_of_a_frequent_job_is_critical_once_it_has_hung_for_a_day(ask):
+    job = set_last_try(25 * HOUR, pid=1234, fail_count=1, error="got timeout")
+    (problem,) = ask(*job, UNDER_HA).data["attention"]
+    assert problem.startswith("CRITICAL")

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import START, add_task_at
+from tests.support.events import START, add_task_at, forget_tasks_before
 from tests.support.overrides import set_machine, set_response
 from tests.support.scenarios import healthy_recording
 from tests.support.stopped_vm import LONG_RUN, list_problems_of_vm, set_metrics_until
@@ -64,3 +64,11 @@ def test_the_command_fits_the_time_zone_of_the_node(ask, node, until):
     zone = set_response(f"/nodes/{node}/time", {"timezone": "Europe/Paris"})
     (problem,) = list_problems_of_vm(ask(*DEATH, zone))
     assert problem.endswith(f'--until "2026-12-17 {until}"')
+
+
+def test_a_machine_that_has_moved_since_gets_the_clues_of_its_former_node(ask):
+    migration = add_task_at(STOP + HOUR, "qmigrate", 100, node="pve2")
+    answer = ask(*DEATH, forget_tasks_before(-99 * HOUR), migration, set_memory(97))
+    (problem,) = list_problems_of_vm(answer)
+    assert "run on pve2: journalctl" in problem
+    assert "memory of pve1" not in problem

@@ -88,3 +88,21 @@ def test_the_problem_the_row_and_the_refusal_agree(ask, age, mode, is_excused):
 def test_a_restore_or_migration_excuses_its_machine_however_long_it_takes(ask, task_type, age):
     task = add_task_at(-age, task_type, 100, status=None)
     assert not list_problems_of_vm(ask(*LONG_RUN, task, *set_metrics_until(-age, 8)))
+
+
+def test_a_guest_that_shuts_down_in_the_first_hour_of_a_backup_is_excused(ask):
+    state = *stop_during_backup(START - NOW + 1800), *set_qemu_status("shutdown")
+    assert not list_stop_problems(ask(*state))
+
+
+def test_a_backup_whose_log_is_unavailable_may_be_in_stop_mode(ask):
+    def lose_logs(recorded):
+        for path, response in recorded["before"].items():
+            if path.endswith("/log"):
+                response["status"] = 596
+
+    answer = ask(*stop_during_backup(7 * HOUR, "stop"), lose_logs)
+    assert not list_stop_problems(answer)
+    assert "backups: no response in time" in answer.data["not_seen"]
+    lookup = ask(*stop_during_backup(7 * HOUR, "stop"), lose_logs, tool="list_machines", name="100")
+    assert "may start the guest again" in lookup.text

@@ -81,7 +81,7 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
                 since = case.parse_span(gap["since"])
                 if recorded and not gap["known"] and recorded[-1].span.start > since.end:
                     yield Fault(f"{guest} has a later backup", text, since, guest.vm_id)
-            if ended := phrases.ENDED_BACKUP.search(text):
+            if ended := phrases.KNOWN_OLDER_BACKUP.search(text):
                 yield from _check_backup_under_id(case, guest, case.parse_span(ended[0]), text)
             if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
                 yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)

@@ -143,7 +143,7 @@ UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|No good backup.* is known")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
-ENDED_BACKUP = re.compile(r"A backup (?:under the ID )?of .* ended [^.]*")
+KNOWN_OLDER_BACKUP = re.compile(r"A backup (?:under the ID )?of .* was made [^.]*")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
 UNREAD_RUNS = re.compile(rf"Its runs on {_NODES} could not be checked")
 MISSED_BACKUP = re.compile(r"The schedule of job \S+ was last due [^.]*")
@@ -174,7 +174,7 @@ MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 # What the other checks read.
 READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
-    *(LAST_GOOD_BACKUP, ENDED_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
+    *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED),
     r"Also running then, and destroyed since",
