@@ -32,7 +32,8 @@ DiskRow = TypedDict(
         "size": Number,
         "health": str,
         "wearout": Number,
-        "used": str,
+        "used": str,  # of the whole disk, or else of its first partition that has a use
+        "mounted": Flag,  # the whole disk, not a partition
         "osdid": Number,  # -1 without a Ceph OSD
         "osdid-list": list[Number] | None,  # a disk can have several
         "db": Number,  # how many OSDs keep their DB on the disk
@@ -312,8 +313,12 @@ def has_disk_id(name: str, disk: DiskRow) -> bool:
     return any(disk_id in name for disk_id in ids)
 
 
+def names_disk(name: str, disk: DiskRow) -> bool:
+    """Whether a name is the device path or an ID of a disk, or of one of its partitions."""
+    path = str(disk.get("devpath"))
+    partition = r"p\d+" if path[-1:].isdigit() else r"\d+"  # as in nvme0n1p2 and sda2
+    return bool(re.fullmatch(f"{re.escape(path)}({partition})?", name)) or has_disk_id(name, disk)
+
+
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
-    """A tree lists a disk by its device path, or by an ID that has its serial number or WWN."""
-    disk_or_partition = re.compile(re.escape(str(disk.get("devpath"))) + r"(p?\d+)?")
-    names = (str(device.get("name")) for device in iter_leaf_devices(tree))
-    return any(disk_or_partition.fullmatch(name) or has_disk_id(name, disk) for name in names)
+    return any(names_disk(str(device.get("name")), disk) for device in iter_leaf_devices(tree))

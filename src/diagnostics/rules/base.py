@@ -240,7 +240,7 @@ class Finding(NamedTuple):
     `times` says when the reported events happened, if the timeline may have the same events.
     `storages` are the storages that a finding of Topic.STORAGE concerns, including ROOT_DISK and
     the results of `identify_pool`. `suspects` are those that it may concern, because they cannot be
-    traced to their disks.
+    traced to their disks. `machines` are those that it concerns whichever storages they use.
     """
 
     severity: Severity
@@ -248,6 +248,7 @@ class Finding(NamedTuple):
     times: Sequence[float] = ()
     storages: NodeStorages = ()
     suspects: NodeStorages = ()
+    machines: Sequence[Machine] = ()
     rule: "Rule | None" = None  # filled in by `run_rules`
 
     @property
@@ -290,14 +291,17 @@ def _run_rule(rule: Rule, context: RuleContext) -> list[Finding]:
     if rule.topic is Topic.STORAGE and (used := context.fetch_used_storages(with_isos)) is not None:
         root_disks = ((node, ROOT_DISK) for node in context.node_names)
         used = {*used, *root_disks, *context.fetch_mounted_pools()}
-        findings = list(_select_findings(findings, used))
+        findings = list(_select_findings(context, findings, used))
     return [finding._replace(rule=rule) for finding in findings]
 
 
-def _select_findings(findings: list[Finding], used: set[tuple[str, str]]) -> Iterator[Finding]:
-    """Yield the findings that concern the `used` storages, or that may concern them."""
+def _select_findings(
+    context: RuleContext, findings: list[Finding], used: set[tuple[str, str]]
+) -> Iterator[Finding]:
+    """Yield the findings that concern or may concern the `used` storages, or a listed machine."""
     for finding in findings:
-        if used.intersection(finding.storages):
+        names_listed_machine = any(context.covers(machine.vm_id) for machine in finding.machines)
+        if names_listed_machine or used.intersection(finding.storages):
             yield finding
         elif names := format_storage_names(name for _, name in used.intersection(finding.suspects)):
             doubt = f"This may concern {names}, whose underlying disks are unknown."

@@ -18,7 +18,6 @@ from ...cluster.disks.disks import (
     fetch_disk_groups,
     get_smart_problems,
     has_disk,
-    has_disk_id,
     is_failing,
     parse_disk,
     predicts_own_failure,
@@ -26,6 +25,7 @@ from ...cluster.disks.disks import (
 )
 from ...cluster.disks.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
 from ...cluster.guests.config import fetch_machines_with_configs
+from ...cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users, list_disk_devices
 from ...cluster.storage.boot_disks import (
     BOOT_PARTITIONS,
     probe_boots_from,
@@ -51,7 +51,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_int
+from ...transport.values import parse_bool, parse_int
 from ..explanations.boot_disks import advise_on_boot_disk
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
@@ -71,8 +71,10 @@ FORMER_POOL_DISK_ADVICE = (
     "that is not imported. If it is in use, back up its data."
 )
 PASSED_THROUGH_DISK_ADVICE = (
-    "Back up its data, and check its pool inside the guest before you replace it."
+    "Back up its data. Before you replace the disk, check inside the guest whether a pool or RAID "
+    "array depends on it."
 )
+UNKNOWN_USE_ADVICE = "Before you replace it, check that it is not passed through to a guest."
 POSSIBLE_BOOT_DISK_ADVICE = (
     "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
     "pool and, if so, whether the other disks there are ONLINE. "
@@ -89,6 +91,8 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     )
     if context.is_cluster_wide or context.topic is Topic.NODE:
         _record_unknown_health(reader, rows)
+    if context.is_cluster_wide:
+        _record_software_raid(reader, rows)
     failing: dict[object, tuple[Disk, DiskRow]] = {}
     for node, row in rows:
         _record_unread_smart_attributes(reader, node, row)
@@ -98,25 +102,72 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
-        ceph_role = _describe_ceph_role(row)
-        if ceph_role and row.get("used") not in (*BOOT_PARTITIONS, "ZFS"):
-            text = (
-                f"Disk {_describe_disk_problems(disk)}. It is used for {ceph_role}. "
-                f"{_advise_on_heat(disk, row) or OSD_REPLACEMENT_ADVICE}"
-            )
-            severity = _choose_severity(disk, row, is_used=True)
-            yield Finding(severity, text, storages=fetch_ceph_storages(reader))
-        elif ceph_role:  # it shares the disk with the system or a pool
-            finding = _build_disk_finding(context, disk, row)
-            text = f"{finding.text} The disk is also used for {ceph_role}."
-            if not _advise_on_heat(disk, row):
-                text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
-            storages = [*finding.storages, *fetch_ceph_storages(reader)]
-            yield finding._replace(text=text, storages=storages)
-        elif _probe_outside_pools(reader, disk.node, row, rows):
-            yield _check_disk_outside_pools(context, disk, row)
+        machines = [m for m in context.fetch_all_machines() if m.node == disk.node]
+        users = fetch_disk_users(reader, row, machines)
+        if _describe_ceph_role(row):
+            finding = _check_ceph_disk(context, disk, row, users)
+        elif users.machines and not _probe_used_by_node(reader, disk.node, row, users):
+            finding = _check_disk_of_guests(reader, disk, row, users)
+        elif not users.machines and _probe_outside_pools(reader, disk.node, row, rows):
+            finding = _check_disk_outside_pools(disk, row)
         else:
-            yield _build_disk_finding(context, disk, row)
+            finding = _build_disk_finding(context, disk, row, users)
+        yield finding._replace(machines=users.machines)
+
+
+def _check_ceph_disk(context: RuleContext, disk: Disk, row: DiskRow, users: DiskUsers) -> Finding:
+    role = _describe_ceph_role(row)
+    storages = fetch_ceph_storages(context.reader)
+    if row.get("used") in (*BOOT_PARTITIONS, "ZFS"):  # Ceph shares it with the system or a pool
+        finding = _build_disk_finding(context, disk, row, users)
+        text = f"{finding.text} The disk is also used for {role}."
+        if not _advise_on_heat(disk, row):
+            text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
+        return finding._replace(text=text, storages=[*finding.storages, *storages])
+    text = join_present(
+        f"Disk {_describe_disk_problems(disk)}. It is used for {role}.",
+        _describe_passthrough(users),
+        _advise_on_heat(disk, row) or OSD_REPLACEMENT_ADVICE,
+        separator=" ",
+    )
+    return Finding(_choose_severity(disk, row, is_used=True), text, storages=storages)
+
+
+def _probe_used_by_node(reader: ClusterReader, node: str, row: DiskRow, users: DiskUsers) -> bool:
+    """Whether a node uses a passed-through disk too. `used` may show only what the guest wrote."""
+    if parse_bool(row.get("mounted")) or probe_possible_boot_disk(reader, node, row):
+        return True
+    groups = fetch_disk_groups(reader, node, row)
+    if not users.has_whole_disk:
+        return bool(groups)
+    # A node also lists the volume groups that a guest has created on its disk.
+    return any(
+        group.kind == ZFS_POOL
+        or probe_boots_from(reader, node, row, group)
+        or fetch_storages_in_pool(reader, node, group.name)
+        for group in groups
+    )
+
+
+def _check_disk_of_guests(
+    reader: ClusterReader, disk: Disk, row: DiskRow, users: DiskUsers
+) -> Finding:
+    text = join_present(
+        f"Disk {_describe_disk_problems(disk)}.",
+        _describe_passthrough(users),
+        _advise_on_heat(disk, row) or PASSED_THROUGH_DISK_ADVICE,
+        not users.has_whole_disk and f"Check with lsblk whether {disk.node} uses the disk too.",
+        separator=" ",
+    )
+    suspects = () if users.has_whole_disk else fetch_untraced_storages(reader, disk.node)
+    return Finding(_choose_severity(disk, row, is_used=True), text, suspects=suspects)
+
+
+def _describe_passthrough(users: DiskUsers) -> str:
+    if not users.machines:
+        return ""
+    subject = "A partition of it" if users.has_only_partitions else "It"
+    return f"{subject} is passed through to {format_names_or_count(users.machines)}."
 
 
 def _probe_outside_pools(
@@ -131,25 +182,11 @@ def _probe_outside_pools(
     return probe_all_pool_disks_known(reader, node, [disk for name, disk in rows if name == node])
 
 
-def _check_disk_outside_pools(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
-    """Report a ZFS disk that a guest uses, or that may be left over from a replacement."""
-    problem = f"Disk {_describe_disk_problems(disk)}."
-    machines = [machine for machine in context.fetch_all_machines() if machine.node == disk.node]
-    users = [
-        machine
-        for machine, config in fetch_machines_with_configs(context.reader, machines)
-        if any(has_disk_id(f"{device.name} {device.serial}", row) for device in config.devices)
-    ]
-    if not users:
-        advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
-        use = f"It has ZFS partitions, but is in no imported pool of {disk.node}."
-        return Finding(Severity.WARNING, f"{problem} {use} {advice}")
-    advice = _advise_on_heat(disk, row) or PASSED_THROUGH_DISK_ADVICE
-    text = f"{problem} It is passed through to {format_names_or_count(users)}. {advice}"
-    # A list of machines shows only the findings about their storages.
-    is_listed = any(context.covers(machine.vm_id) for machine in users)
-    storages = context.fetch_used_storages() if is_listed else None
-    return Finding(_choose_severity(disk, row, is_used=True), text, storages=storages or ())
+def _check_disk_outside_pools(disk: Disk, row: DiskRow) -> Finding:
+    """Report a ZFS disk that may be left over from a replacement."""
+    use = f"It has ZFS partitions, but is in no imported pool of {disk.node}."
+    advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
+    return Finding(Severity.WARNING, f"Disk {_describe_disk_problems(disk)}. {use} {advice}")
 
 
 def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:
@@ -170,7 +207,9 @@ def _describe_ceph_role(row: DiskRow) -> str:
     )
 
 
-def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Finding:
+def _build_disk_finding(
+    context: RuleContext, disk: Disk, row: DiskRow, users: DiskUsers
+) -> Finding:
     reader = context.reader
     node = disk.node
     groups = fetch_disk_groups(reader, node, row)
@@ -188,11 +227,15 @@ def _build_disk_finding(context: RuleContext, disk: Disk, row: DiskRow) -> Findi
         advice = POSSIBLE_BOOT_DISK_ADVICE
     elif boot_pool:
         advice = "Back up its data, then replace the disk."
+    elif contents:
+        advice = "Back up its data, then replace it."
     else:
-        advice = "Back up its data, then replace it." if contents else "Replace it."
+        advice = "Replace it." if users.is_complete else UNKNOWN_USE_ADVICE
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
-        f"It is used for {contents}." if contents else "It is unused.",
+        _describe_passthrough(users),
+        contents and f"{'The disk is also' if users.machines else 'It is'} used for {contents}.",
+        not contents and users.is_complete and "It is unused.",
         boot_group and f"Node {node} boots from this {'pool' if boot_pool else 'disk'}.",
         *other_uses,
         _advise_on_heat(disk, row) or _advise_on_zfs_disk(groups, row, boot_pool) or advice,
@@ -223,7 +266,8 @@ def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     endpoint = CACHED_DISK_LIST
     if (used := context.fetch_used_storages()) is not None:
         shared = fetch_shared_storage_names(reader) - {s for _, s in fetch_ceph_storages(reader)}
-        nodes = sorted({node for node, storage in used if storage not in shared})
+        storage_nodes = {node for node, storage in used if storage not in shared}
+        nodes = sorted(storage_nodes | _fetch_nodes_with_passed_through_disks(context))
         endpoint = AWAKE_DISK_LIST
     prefetch_disk_lists(reader, endpoint, nodes)
     rows = list(reader.fetch_node_rows(endpoint, nodes))
@@ -232,6 +276,22 @@ def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     for node in reader.offline | {node for node in failed if reader.fetch_error(ZFS_POOLS, node)}:
         reader.invalidate(endpoint, node)
     return rows
+
+
+def _fetch_nodes_with_passed_through_disks(context: RuleContext) -> set[str]:
+    live = [machine for machine in context.fetch_machines() if machine.live]
+    configs = fetch_machines_with_configs(context.reader, live)
+    return {machine.node for machine, config in configs if list_disk_devices(config)}
+
+
+def _record_software_raid(reader: ClusterReader, rows: list[tuple[str, DiskRow]]) -> None:
+    reason = (
+        "Proxmox does not report whether an array is degraded, so run cat /proc/mdstat on the node "
+        "or guest that uses the disks"
+    )
+    for node, row in rows:
+        if row.get("used") == "linux_raid_member":
+            reader.gaps.add("software RAID", reason, node)
 
 
 def _record_unknown_health(reader: ClusterReader, rows: list[tuple[str, DiskRow]]) -> None:

@@ -1,0 +1,98 @@
+"""Test the findings about failing disks that guests use, and the gap about software RAID."""
+
+import pytest
+
+from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.overrides import set_response
+from tests.support.periods import list_section
+from tests.support.scenarios import infrastructure_scenario
+from tests.support.transcripts import run_scenario
+
+BY_ID = "/dev/disk/by-id/ata-Example_NAS1"
+NAS_CONFIG = "/nodes/pve1/qemu/100/config?current=1"
+NAS = {"tool": "list_machines", "name": "100"}
+OTHER_VM = {"tool": "list_machines", "name": "112"}
+
+
+def fail_disk(path="/dev/sdb", **changes):
+    return set_disk_list(build_ssd_row(path, "NAS1", health="FAILED!", used="ext4") | changes)
+
+
+def pass_through(path):
+    return set_response(NAS_CONFIG, {"scsi1": f"{path},size=4T"})
+
+
+def set_volume_group(name, device):
+    tree = {"children": [{"name": name, "children": [{"name": device, "leaf": 1}]}]}
+    return set_response("/nodes/pve1/disks/lvm", tree)
+
+
+@pytest.mark.parametrize("used", [None, "ZFS", "partitions"])
+@pytest.mark.parametrize(
+    ("path", "is_whole"),
+    [(BY_ID, True), ("/dev/sdb", True), (f"{BY_ID}-part2", False), ("/dev/sdb2", False)],
+)
+def test_a_failing_disk_is_a_problem_of_the_vm_that_has_it(ask, path, is_whole, used):
+    state = fail_disk(used=used), pass_through(path)
+    (problem,) = ask(*state).data["attention"]
+    assert problem.startswith("CRITICAL")
+    assert f"{'It' if is_whole else 'A partition of it'} is passed through to VM 100" in problem
+    assert list_section(ask(*state, **NAS), "Problems") == [problem]
+    assert ("This may concern" in ask(*state, **OTHER_VM).text) is not is_whole
+
+
+def test_a_worn_disk_of_a_vm_is_a_warning(ask):
+    answer = ask(fail_disk(health="PASSED", wearout=5), pass_through(BY_ID), **NAS)
+    assert list_section(answer, "Problems")[0].startswith("WARNING: Disk /dev/sdb")
+
+
+@pytest.mark.parametrize(
+    ("disk", "path"), [("/dev/sdb", "/dev/sdba"), ("/dev/nvme0n1", "/dev/nvme0n12")]
+)
+def test_a_longer_name_is_another_disk(ask, disk, path):
+    (problem,) = ask(fail_disk(disk, used=None), pass_through(path)).data["attention"]
+    assert problem.endswith("It is unused. Replace it.")
+
+
+def test_a_disk_is_not_called_unused_if_a_configuration_is_unread(ask):
+    (problem,) = ask(fail_disk(used=None), set_response(NAS_CONFIG, None, 500)).data["attention"]
+    assert problem.endswith(
+        '"FAILED!". Before you replace it, check that it is not passed through to a guest.'
+    )
+
+
+def test_a_guests_own_volume_group_is_no_use_by_the_node(ask):
+    state = fail_disk(used="LVM"), pass_through(BY_ID), set_volume_group("nas", "/dev/sdb1")
+    assert not list_section(ask(*state, **OTHER_VM), "Problems")
+
+
+def test_a_disk_that_the_node_uses_too_keeps_its_storages_and_advice(ask):
+    boot_disk = fail_disk(used="BIOS boot"), set_volume_group("pve", "/dev/sdb3")
+    state = *boot_disk, pass_through("/dev/sdb4")
+    (problem,) = list_section(ask(*state, **NAS), "Problems")
+    assert 'VM 100 (web). The disk is also used for volume group "pve"' in problem
+    assert problem.endswith("boots from this disk. Back up its data, then replace it.")
+    assert problem in ask(*state, **OTHER_VM).text
+
+
+def test_a_containers_device_file_does_not_clear_the_nodes_storages(ask):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"dev0": "/dev/sdb"})
+    (problem,) = list_section(ask(fail_disk(), config, **OTHER_VM), "Problems")
+    assert "passed through to CT 200" in problem
+
+
+def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch):
+    def collect_configs(disks):
+        _, replay = run_scenario(infrastructure_scenario("", disks), monkeypatch)
+        return {path for path in replay.source_by_path if path.endswith("config?current=1")}
+
+    assert not collect_configs(fail_disk(health="PASSED"))
+    assert {path.split("/")[2] for path in collect_configs(fail_disk())} == {"pve1"}
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
+@pytest.mark.parametrize(("used", "count"), [("linux_raid_member", 1), ("ext4", 0)])
+def test_software_raid_is_one_line_under_not_checked(ask, tool, used, count):
+    rows = [build_ssd_row(f"/dev/sd{letter}", letter, used=used) for letter in "ab"]
+    answer = ask(set_disk_list(*rows), set_disk_list(*rows, node="pve2"), tool=tool)
+    assert sum("cat /proc/mdstat" in line for line in list_section(answer, "Not checked")) == count
