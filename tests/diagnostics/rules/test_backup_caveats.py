@@ -15,6 +15,7 @@ from tests.support.backup_nights import (
 )
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
+from tests.support.rrd import build_rrd_rows
 from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
 from tests.support.transcripts import run_scenario
@@ -211,3 +212,51 @@ def test_keep_last_counts_the_backups_of_the_other_job(call, nightly):
 )
 def test_keep_last_does_not_count_unrelated_or_protected_backups(call, nightly):
     assert call(*add_jobs(KEEP_FOUR | nightly, KEEP_FOUR)).text.count("keeps last 4.") == 2
+
+
+def stop_writes(since, version=9, values=(("diskwrite", 0),), until=THIS_MORNING):
+    """Give VM 100 RRD data that ends at `until`, and has only `values` after `since`."""
+
+    def get_metrics(time):
+        return {"cpu": 0.1} | (dict(values) if time > since else {"diskwrite": 900})
+
+    return [
+        set_response(
+            f"/nodes/pve1/qemu/100/rrddata?timeframe={timeframe}",
+            build_rrd_rows(get_metrics, {"timeframe": timeframe}, until, version),
+        )
+        for timeframe in ("hour", "day")
+    ]
+
+
+FAILED_THAW = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP
+
+
+@pytest.mark.parametrize("version", [8, 9])
+def test_a_vm_that_has_written_nothing_since_a_failed_thaw_is_a_warning(call, version):
+    state = *FAILED_THAW, *stop_writes(LAST_NIGHT, version)
+    (warning,) = call(*state).data["attention"]
+    assert warning.startswith("WARNING: The backup of VM 100 (db) ")
+    assert warning.endswith(
+        "The VM has written nothing to its disks since Thu 20:00 (12 h ago). Check its console, "
+        "then try qm guest cmd 100 fsfreeze-thaw on pve1."
+    )
+    assert warning in call(*state, tool="list_machines", name="100").text
+
+
+UNCONFIRMED_FREEZES = {
+    "it wrote 25 minutes ago": lambda: stop_writes(THIS_MORNING - 1500),
+    "the rows lack diskwrite": lambda: stop_writes(LAST_NIGHT, values=()),
+    "the data has ended": lambda: stop_writes(LAST_NIGHT, until=THIS_MORNING - 600),
+    "it is paused": lambda: [*stop_writes(LAST_NIGHT), set_machine("qemu/100", status="paused")],
+    "the backup is recent": lambda: [
+        *stop_writes(THIS_MORNING - HOUR),
+        add_backup_with_error(THAW_ERRORS[0], start=THIS_MORNING - 1200),
+    ],
+}
+
+
+@pytest.mark.parametrize("state", UNCONFIRMED_FREEZES)
+def test_a_failed_thaw_stays_a_notice_without_that_evidence(call, state):
+    problems = call(*FAILED_THAW, *UNCONFIRMED_FREEZES[state]()).data["attention"]
+    assert [problem[:6] for problem in problems if "thaw" in problem] == ["NOTICE"]
