@@ -17,11 +17,16 @@ from ...cluster.backups.backups import (
 from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ...cluster.backups.search import find_start_of_backup_record
 from ...cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ...models import Machine
 from ...text.sanitize import quote
-from ...text.times import DAY
+from ...text.times import DAY, HOUR
+
+# A job's own task excuses the runs that it holds up, until it has outlasted both of these.
+OVERRUN_DURATION = 6 * HOUR
+OVERRUN_DUE_TIMES = 2
 
 
 class BackupOutcome(NamedTuple):
@@ -131,7 +136,13 @@ def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machin
         and log.is_scheduled
         and job_matches_log(job.row, log)
         and not may_be_stuck(history, task)
+        and not _has_outlasted_schedule(task, job, history.reader.now)
     )
+
+
+def _has_outlasted_schedule(task: Task, job: BackupJob, now: float) -> bool:
+    due_count = sum(time > task.start_time for time in job.due_times)
+    return due_count >= OVERRUN_DUE_TIMES and now - task.start_time > OVERRUN_DURATION
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:

@@ -107,3 +107,22 @@ def test_a_backup_on_the_new_node_of_a_machine_is_not_blamed_for_the_lock(ask):
     )
     (warning,) = list_warnings(answer)
     assert warning.endswith("a node runs only one at a time.")
+
+
+@pytest.mark.parametrize(
+    ("interval", "hours", "is_missed"), [(2, 20, True), (2, 6, True), (2, 5, False), (8, 15, False)]
+)
+def test_a_jobs_task_excuses_it_for_two_due_times_and_six_hours(
+    monkeypatch, interval, hours, is_missed
+):
+    due = LAST_NIGHT + hours // interval * interval * HOUR
+    scenario = backup_scenario(
+        "",
+        LAST_NIGHT + hours * HOUR + 600,
+        add_backup_job(due, interval * HOUR, all=1, node="pve1"),
+        add_backup_task(LAST_NIGHT - interval * HOUR, 100, 101),
+        add_running_backup(LAST_NIGHT),
+    )
+    warnings = " ".join(list_warnings(run_scenario(scenario, monkeypatch)[0]))
+    assert ("that run was missed" in warnings) is is_missed
+    assert "stop" not in warnings
