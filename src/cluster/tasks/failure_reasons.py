@@ -188,4 +188,5 @@ def normalize_error(reason: str, vm_id: object) -> str:
     if vm_id:
         whole_id = rf"(?<![\da-f]){re.escape(str(vm_id))}(?![\da-f])"  # not in a number or a hash
         pattern += f"|'[^']*{whole_id}[^']*'|{whole_id}"
+        pattern += f'|"/[^"]*{whole_id}[^"]*"'  # rsync puts a path in double quotes
     return re.sub(pattern, "", reason, flags=re.IGNORECASE)

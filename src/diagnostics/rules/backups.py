@@ -1,5 +1,6 @@
 """Report failed, missed and successful backups."""
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
@@ -46,6 +47,11 @@ QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was re
 IO_ERROR_ADVICE = (
     "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
     "log (journalctl -k)."
+)
+# In suspend mode, rsync first copies a container to this directory (VZDump.pm, VZDump/LXC.pm).
+TMPDIR_WRITE_ERROR = re.compile(r"""write failed on ["'][^"']*/vzdumptmp\d+_\d+/""")
+TMPDIR_EXPLANATION = (
+    "The write failed in vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets."
 )
 
 
@@ -139,6 +145,8 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}."
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+    if TMPDIR_WRITE_ERROR.search(first.last.error):
+        return f"{text} {TMPDIR_EXPLANATION}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
-from tests.support.tasks import HOUR, add_backup_job, add_backup_task, add_task
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
 
 
 def test_one_failure_on_all_nodes_is_one_warning(monkeypatch):
@@ -41,3 +41,32 @@ def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(
         name=name,
     )
     assert (error in answer.text) is is_concerned
+
+
+def fail_rsync(days_ago, reason="No space left on device (28)"):
+    directory = f"/var/tmp/vzdumptmp{324733 + days_ago}_200"
+    log = (
+        f'ERROR: rsync: [receiver] write failed on "{directory}/srv/file{days_ago}": {reason}\n'
+        f"command 'rsync --stats /proc/344/root//./ {directory}' failed: exit code 11"
+    )
+    return add_backup_task(NOW - HOUR - days_ago * DAY, 200, _200=log)
+
+
+def test_a_write_that_failed_in_the_temporary_directory_points_to_tmpdir(ask):
+    (warning,) = ask(fail_rsync(0)).data["attention"]
+    assert warning.endswith("vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets.")
+
+
+def test_a_command_line_with_the_temporary_directory_does_not(ask):
+    error = "command 'tar cpf - '--directory=/var/tmp/vzdumptmp7_200/' .' failed: exit code 2"
+    (warning,) = ask(add_backup_task(NOW - HOUR, 200, _200=error)).data["attention"]
+    assert "vzdumptmp" in warning
+    assert "tmpdir" not in warning
+
+
+def test_failures_that_differ_only_in_the_temporary_file_are_one_event(ask):
+    nights = *map(fail_rsync, range(19)), fail_rsync(19, "Input/output error (5)")
+    events = ask(*nights, tool="list_machines", name="200").data["timeline"]
+    other, merged = (event["text"] for event in events if "failed" in event["text"])
+    assert "Input/output error" in other
+    assert "19 times" in merged
