@@ -1,7 +1,7 @@
 """Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
 
 from collections.abc import Iterator
-from itertools import groupby
+from itertools import groupby, takewhile
 
 from ...cluster.guests.agent import fetch_addresses, has_answered
 from ...cluster.guests.config import fetch_machines_with_configs
@@ -68,7 +68,7 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     )
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
-        text = _explain_failure(reader, tasks, last, reasons[last].result(), machines)
+        text = _explain_failure(history, tasks, last, reasons[last].result(), machines)
         yield Finding(Severity.WARNING, text, [task.end_time for task in tasks])
 
 
@@ -123,7 +123,7 @@ def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesB
 
 
 def _explain_failure(
-    reader: ClusterReader,
+    history: TaskHistory,
     tasks: list[Task],
     last: Task,
     reason: str,
@@ -133,6 +133,7 @@ def _explain_failure(
 
     Example: Start of VM 100 (web) failed on pve1 at 20:01 (5 h ago): "got timeout".
     """
+    reader = history.reader
     subject = last.label[0].upper() + last.label[1:]
     if names := join_or_count([_format_task_target(task, machines) for task in tasks if task.id]):
         subject += f" of {names}"
@@ -142,11 +143,24 @@ def _explain_failure(
     if last.operation is Operation.RESTORE:
         restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
         sentences.append(_explain_machines_left_without_disks(reader, restored))
+    elif last.operation is Operation.CLONE:
+        sources = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+        sentences += (_describe_failed_clones(history, source) for source in sources)
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
         ordered = sorted(tasks, key=lambda task: task is last)
         failed = [machines[task.vm_id] for task in ordered if task.vm_id in machines]
         sentences.append(explain_shared_start_error(reader, failed, last.node, reason))
     return " ".join(filter(None, sentences))
+
+
+def _describe_failed_clones(history: TaskHistory, source: Machine) -> str:
+    """Count a machine's failed clones since the last one that worked. Return "" for only one."""
+    lifetime = get_lifetime(history, source)
+    clones = [task for task in lifetime.tasks if task.operation is Operation.CLONE]
+    failures = list(takewhile(lambda task: task.failed, reversed(clones)))
+    may_lack_tasks = history.find_start_of_record([source.node]) > lifetime.start
+    count = format_repeat_count(len(failures), may_lack_tasks and len(failures) == len(clones))
+    return count and f"Cloning {source.short} has failed{count} in a row."
 
 
 def _format_task_target(task: Task, machines: MachinesById) -> str:

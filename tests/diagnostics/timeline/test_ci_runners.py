@@ -39,6 +39,20 @@ def test_other_failed_clones_stay_quiet(ask, clones):
     assert not ask(*clones).data["attention"]
 
 
+@pytest.mark.parametrize(
+    ("state", "ending"),
+    [
+        (add_clones("x." + "x" * 37), "has failed 37 times in a row."),
+        (add_clones("x" * 36, -3 * DAY) + add_clones("x"), "has failed 37 times in a row."),
+        ([*add_clones("x" * 37), forget_tasks_before(-9 * DAY)], "at least 37 times in a row."),
+        (add_clones("x.x"), f'{ERROR}".'),
+    ],
+)
+def test_clones_that_fail_in_a_row_are_counted(ask, state, ending):
+    (problem,) = ask(*state).data["attention"]
+    assert problem.endswith(ending)
+
+
 def test_started_and_destroyed_machines_are_counted_alike(ask):
     tasks = [
         add_task_at(-5 * HOUR + 60 * n + delay, task_type, 500 + n % 14)
