@@ -64,6 +64,8 @@ class RrdRow(TypedDict, total=False):
     memhost: float  # a VM's memory on the node, since Proxmox VE 9
     diskread: float  # bytes per second
     diskwrite: float
+    disk: float  # bytes used on a container's root disk; 0 for a VM, and while stopped
+    maxdisk: float
     # Nodes
     iowait: float
     memused: float  # includes arcsize

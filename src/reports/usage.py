@@ -7,6 +7,7 @@ from ..cluster.storage.storages import fetch_zfs_node_names
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
+from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
 from ..models import Usage
 from ..text.period import Span
@@ -67,6 +68,11 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
             )
             if usage.running_share is None and usage.coverage and not summary.running_seconds:
                 usage.may_have_run = True
+            root_disk = analysis.machines[machine.path].root_disk
+            if root_disk and machine.type == "lxc" and selection.has_few_machines:
+                times = reader.fetch_time_formatter()
+                usage.root_disk_first = build_measurement(root_disk.first, times)
+                usage.root_disk_last = build_measurement(root_disk.last, times)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)
 

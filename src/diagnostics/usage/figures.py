@@ -61,7 +61,18 @@ def build_usage(summary: UsageSummary, steps: Steps, period: Span, times: TimeFo
 def format_usage(usage: Usage, period: Period) -> str:
     """Format usage as one line. Example: CPU average 12%, peak 97% at 02:10; memory ..."""
     metrics = (_format_metric(usage, metric) for metric in METRIC_LABELS)
-    return join_present(*metrics, format_data_limits(usage, period), separator="; ")
+    limits = format_data_limits(usage, period)
+    return join_present(*metrics, _format_root_disk(usage), limits, separator="; ")
+
+
+def _format_root_disk(usage: Usage) -> str:
+    """Example: root disk 49% of 8.0 GiB (Mon 10:00), then 88% of 8.0 GiB (today 18:00)"""
+    figures = dict.fromkeys(
+        f"{format_percent(disk.fullness)} of {format_bytes(disk.total)} ({disk.measured_time})"
+        for disk in (usage.root_disk_first, usage.root_disk_last)
+        if disk
+    )
+    return f"root disk {', then '.join(figures)}" if figures else ""
 
 
 def format_data_limits(usage: Usage, period: Period) -> str:

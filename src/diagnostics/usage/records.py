@@ -17,6 +17,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .peaks import Peak, detect_peaks, rank_peaks
+from .root_disk import RootDisk, parse_root_disk
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
 
 T = TypeVar("T")
@@ -47,6 +48,7 @@ class Record(NamedTuple):
     summary: UsageSummary
     steps: Steps
     during_peaks: dict[Peak, UsageSummary]  # see MachineQuery
+    root_disk: RootDisk | None = None
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
@@ -163,7 +165,8 @@ def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: obj
     during_peaks = {
         peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
     }
-    return Record(summarize(samples), detect_steps(samples), during_peaks)
+    root_disk = parse_root_disk(data, query.span, query.created)
+    return Record(summarize(samples), detect_steps(samples), during_peaks, root_disk)
 
 
 def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
@@ -173,4 +176,5 @@ def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
         peak: summary.with_maxima(maxima.during_peaks[peak])
         for peak, summary in record.during_peaks.items()
     }
-    return Record(record.summary.with_maxima(maxima.summary), record.steps, during_peaks)
+    summary = record.summary.with_maxima(maxima.summary)
+    return record._replace(summary=summary, during_peaks=during_peaks)
