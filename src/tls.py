@@ -11,6 +11,8 @@ from .models import ProxmoxError
 from .text.sanitize import sanitize
 
 CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
+FALSE_WORDS = ("false", "no", "off", "0")
+BOOLEAN_WORDS = ("true", "yes", "on", "1", *FALSE_WORDS)
 PROXMOX_CA_FILE = "/etc/pve/pve-root-ca.pem"
 EXPORT_CA_STEPS = (
     f"run echo PROXMOX_VERIFY_SSL=$(base64 -w0 {PROXMOX_CA_FILE}) on a node and copy its output "
@@ -33,16 +35,16 @@ UUID = r"[\da-fA-F]{8}(-[\da-fA-F]{4}){3}-[\da-fA-F]{12}"
 
 def is_file_path(value: str) -> bool:
     """Return True if a value of PROXMOX_VERIFY_SSL is a path, not a boolean or a certificate."""
-    return not re.search(INLINE_CERTIFICATE, value) and value.lower() not in ("", "true", "false")
+    return not re.search(INLINE_CERTIFICATE, value) and value.lower() not in ("", *BOOLEAN_WORDS)
 
 
 def load_ca(value: str) -> str:
     """Return the PEM certificates that a PROXMOX_VERIFY_SSL value contains or points to.
 
-    Return an empty string if the value is "true" or "false". Raises ValueError with a message for
+    Return an empty string if the value is a boolean word. Raises ValueError with a message for
     the user if the value is invalid.
     """
-    if value.lower() in ("true", "false"):
+    if value.lower() in BOOLEAN_WORDS:
         return ""
     if is_file_path(value):
         return _load_ca_file(os.path.expanduser(value.translate(RESTORE_BACKSLASHES_TABLE)))

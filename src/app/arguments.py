@@ -105,7 +105,8 @@ def parse_arguments(
             parsed[name] = json.loads(text) if kind == "boolean" else text
     if problems:
         advice = ""
-        if "vm_id" in parameters:  # list_machines must not recommend itself
+        is_power_tool = "vm_id" in parameters  # list_machines must not recommend itself
+        if is_power_tool and not ("vm_id" in parsed and "node" in parsed):
             advice = " Use list_machines to find a machine's vm_id and node."
         raise ToolError(f"Nothing was sent to Proxmox: {'; '.join(problems)}.{advice}")
     return parsed

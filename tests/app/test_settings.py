@@ -40,7 +40,7 @@ INVALID_SETTINGS = {
         TOKEN_SECRET: "abcdef78-1234-1234-1234-1234567890ab",
     },
     "a CA file that does not exist": {VERIFY_SSL: "/pve-root-ca.pem"},
-    "neither true nor false": {VERIFY_SSL: "no"},
+    "neither true nor false": {VERIFY_SSL: "none"},
     "the secret in place of the CA": {VERIFY_SSL: "12345678-1234-1234-1234-1234567890ab"},
     "a folder in place of the CA file": {VERIFY_SSL: "folder"},
     "an empty CA file": {VERIFY_SSL: "empty.pem"},
@@ -454,3 +454,13 @@ def test_a_damaged_whole_token_is_told_its_form(secret: str, has_form: bool) -> 
         Settings.parse({"PROXMOX_URL": "https://pve.lan", "PROXMOX_TOKEN_SECRET": secret})
     assert ("user@realm!name=SECRET" in str(error.value)) is has_form
     assert SECRET not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("words", "verifies"), [(["yes", "On", "1"], True), (["no", "OFF", "0"], False)]
+)
+def test_verify_ssl_accepts_the_usual_booleans(tmp_path, words, verifies):
+    for word in words:
+        write_env_file(tmp_path / ".env", VALID_SETTINGS | {VERIFY_SSL: word})
+        assert Settings.read().verify_ssl is verifies
+        assert Settings.parse(VALID_SETTINGS | {VERIFY_SSL: word}).verify_ssl is verifies

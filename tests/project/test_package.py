@@ -109,7 +109,7 @@ def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) 
     [wheel], [sdist] = ((repository / "dist").glob(f"*.{end}") for end in ("whl", "tar.gz"))
     files = {path.relative_to(ROOT / "src") for path in (ROOT / "src").rglob("*.py")}
     packed = {Path(name) for name in ZipFile(wheel).namelist() if "dist-info" not in name}
-    assert packed == {"mcp_proxmox" / file for file in files}
+    assert packed == {"mcp_proxmox" / file for file in (*files, Path("py.typed"))}
     with tarfile.open(sdist) as source:
         tests = {Path(name).name for name in source.getnames() if "/tests/" in name}
     # setuptools adds tests/test*.py unless there is a MANIFEST.in. The recordings must stay out.
