@@ -12,12 +12,8 @@ from ..cluster.backups.backups import (
 )
 from ..cluster.backups.retention import fetch_retentions
 from ..cluster.backups.search import fetch_backup_logs, find_start_of_backup_record
-from ..cluster.guests.unwanted_stops import fetch_unwanted_stops
+from ..cluster.guests.unwanted_stops import fetch_lasting_stops, fetch_unwanted_stops
 from ..cluster.history.boots import probe_booting
-from ..cluster.history.left_off import (
-    fetch_lasting_stops,
-    find_failed_start_after,
-)
 from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
@@ -79,7 +75,7 @@ def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> Non
     """Add the error of a start that failed after a stop, and whether its cause still exists."""
     reader = history.reader
     machine = stop.machine
-    start = find_failed_start_after(history, stop)
+    start = stop.failed_start
     if not start:
         return
     error = fetch_failure_reason(reader, start.path, start.status)

@@ -1,39 +1,24 @@
-"""Which stopped machines are a problem. With Start at boot, that lasts until they run again.
+"""Finds the stopped machines that have no excuse, and tells recent stops from old ones.
 
-A machine with Start at boot that is off is a problem, unless a task on record shows that somebody
-wanted that, or is about to start it. A forgotten task excuses nothing. The configuration is read
-first, and RRD data only for the machines that start at boot.
-
-Known limits:
-
-- Once a node has forgotten a shutdown, the machine is reported like one that died, without a cause.
-  So is a clone that has never run, except in its first hour if its log names its ID.
-- Beyond the week's RRD data, a stop without a task has no time. If any shutdown failed during the
-  machine's last run, the guest then counts as having obeyed it late.
-- The search for Start at boot has a time limit, and at most MAX_DATED_STOPS of its results get a
-  time. Both limits leave a gap.
-- A Stop that is sent to a dead VM makes its stop count as intended a day later.
+The configuration is read first, and RRD data mainly for the machines that start at boot. That
+search has a time limit, and at most MAX_DATED_STOPS of its results get a time. Both leave a gap.
 """
 
+from dataclasses import replace
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.times import DAY, HOUR, MINUTE, WEEK
+from ...text.times import DAY, WEEK
 from ..history.boots import fetch_boots
-from ..history.clones import fetch_cloned_ids
-from ..history.forgotten_runs import has_request_to_stay_off, is_start_forgotten
-from ..history.left_off import fetch_times_from_week, find_failed_start_after, probe_unexpected
-from ..history.lifetimes import get_lifetime
-from ..history.migrated_copies import probe_may_run_elsewhere
-from ..history.stops import Stop, StopCause
+from ..history.lifetimes import START_TYPES, get_lifetime
+from ..history.stops import Stop, StopCause, fetch_last_stops
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .config_search import fetch_configs_in_rounds
-from .machines import CREATION_LOCKS
+from .excuses import fetch_excuse
 
 MAX_DATED_STOPS = 30  # each costs up to two requests for RRD data
 ONBOOT_GAP_LABEL = "start at boot of stopped machines"
-MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of a VM's reboot task until its start task is listed
 
 
 class UnwantedStops(NamedTuple):
@@ -49,29 +34,83 @@ class UnwantedStops(NamedTuple):
     old: list[Stop]
 
 
+def fetch_lasting_stops(
+    history: TaskHistory, machines: list[Machine], dates_all: bool
+) -> list[Stop]:
+    """Return the stops of the stopped machines, except those whose present state excuses them.
+
+    With `dates_all`, the day's RRD data is read even for a machine that has no run on record.
+
+    A crash leaves no stop task, and neither does a guest that shut itself down before it. Only RRD
+    data tells them apart, so the week's data is read if a stop has no date after a recent crash.
+    """
+    stopped = [replace(machine, status="stopped") for machine in machines if _is_off(machine)]
+    stopped = [machine for machine in stopped if not fetch_excuse(history, machine)]
+    since = 0 if dates_all else history.reader.now - DAY
+    stops = fetch_last_stops(history, stopped, ["day"], since)
+    undated = [s.machine for s in stops if not s.time and _fetch_recent_crashes(history, s)]
+    return _fetch_times_from_week(history, stops, undated)
+
+
+def _is_off(machine: Machine) -> bool:
+    """The backup of a stopped VM starts QEMU, but not the guest."""
+    runs_for_backup = machine.status == "prelaunch" and machine.lock == "backup"
+    return machine.status == "stopped" or (runs_for_backup and bool(machine.task))
+
+
+def _fetch_times_from_week(
+    history: TaskHistory, stops: list[Stop], undated: list[Machine]
+) -> list[Stop]:
+    """Return `stops`, with those of the `undated` machines derived from the week's RRD data."""
+    stops_by_id = {stop.machine.vm_id: stop for stop in stops}
+    for stop in fetch_last_stops(history, undated, ["day", "week"]):
+        window = (stop.outdated or stop).window
+        if not (window and window.is_unread):
+            stops_by_id[stop.machine.vm_id] = stop
+    return list(stops_by_id.values())
+
+
 def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedStops:
     """Select the problems among the results of `fetch_lasting_stops`."""
-    recent = []
+    fresh = []
     candidates = []
     for stop in stops:
-        if probe_may_run_elsewhere(history, stop.machine):
-            continue
-        if probe_unexpected(history, stop):
-            recent.append(stop)
-        elif _is_left_off(history, stop) or _is_undated(history, stop):
+        if _probe_fresh(history, stop.outdated or stop):
+            fresh.append(stop)
+        elif _is_undated(history, stop) or _probe_problem(history, stop):
             candidates.append(stop)
-
     candidates = _fetch_stops_with_onboot(history, candidates)
     undated = _select_machines_to_date(history, candidates)
-    old = []
-    for stop in fetch_times_from_week(history, candidates, undated):
-        if not _is_left_off(history, stop) or _probe_just_cloned(history, stop):
-            continue
-        if _is_in_last_week(history, stop) or _is_during_running_task(stop):
-            recent.append(stop)
-        else:
-            old.append(stop)
-    return UnwantedStops(sorted(recent, key=lambda stop: stop.machine.vm_id), old)
+    candidates = _fetch_times_from_week(history, candidates, undated)
+
+    problems = [stop for stop in fresh + candidates if _probe_problem(history, stop)]
+    problems.sort(key=lambda stop: stop.machine.vm_id)
+    recent = [stop for stop in problems if stop in fresh or _is_recent(history, stop)]
+    return UnwantedStops(recent, old=[stop for stop in problems if stop not in recent])
+
+
+def _probe_problem(history: TaskHistory, stop: Stop) -> bool:
+    if _is_gap(history, stop) or _is_reported_as_failed_task(history, stop):
+        return False
+    return fetch_excuse(history, stop.machine, stop) is None
+
+
+def _is_gap(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a machine's excuse may be in a task list that could not be read."""
+    if stop.cause is not StopCause.UNKNOWN or stop.failed_start or history.is_hidden:
+        return history.is_hidden
+    unread_nodes = history.reader.nodes.keys() - history.indexes.keys()
+    return bool(unread_nodes) and not is_start_forgotten(history, stop)
+
+
+def _is_reported_as_failed_task(history: TaskHistory, stop: Stop) -> bool:
+    """Whether `check_failed_tasks` has the machine's start, and the stop adds nothing to that."""
+    start = stop.failed_start
+    if not start or start.type not in START_TYPES or start.end_time <= history.reader.now - DAY:
+        return False
+    if stop.task and stop.task.succeeded:
+        return stop.task.operation in (Operation.REBOOT, Operation.MIGRATE)
+    return stop.cause is StopCause.UNKNOWN and not stop.time
 
 
 def fetch_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
@@ -80,11 +119,30 @@ def fetch_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Mach
 
 
 def _select_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
-    undated = [stop for stop in stops if _is_undated(history, stop)]
+    undated = [stop.machine for stop in stops if _is_undated(history, stop)]
     if len(undated) > MAX_DATED_STOPS:
         reason = f"they are read for only {MAX_DATED_STOPS} machines that start at boot"
         history.reader.gaps.add("stop times", reason)
-    return _fetch_likeliest_first(history, undated)[:MAX_DATED_STOPS]
+    return undated[:MAX_DATED_STOPS]
+
+
+def is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
+    """Whether no task began or ended a run, and the nodes have discarded tasks of that time.
+
+    A task list that could not be read does not count. It may have the shutdown, and is a gap.
+    """
+    if stop.run.start_task or stop.cause not in (StopCause.UNKNOWN, StopCause.NO_STOP_TASK):
+        return False
+    if history.is_hidden or stop.machine.node not in history.indexes:
+        return False
+    record_start = history.find_start_of_record(history.indexes)
+    return record_start > 0 and record_start >= stop.run.start
+
+
+def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
+    """Whether its node has no task for a stop, but another node may have forgotten one."""
+    is_on_record = stop.time > history.find_start_of_record([stop.run.node])
+    return is_on_record and stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop)
 
 
 def _is_undated(history: TaskHistory, stop: Stop) -> bool:
@@ -94,63 +152,45 @@ def _is_undated(history: TaskHistory, stop: Stop) -> bool:
     return stop.cause is StopCause.NO_STOP_TASK or is_start_forgotten(history, stop)
 
 
-def _is_left_off(history: TaskHistory, stop: Stop) -> bool:
-    """Whether no task shows that a stop was wanted, or a start or reboot has not ended it."""
-    if history.is_hidden:
-        return False
-    if not stop.was_intended:
-        return True
-    now = history.reader.now
-    if start := find_failed_start_after(history, stop):
-        return start.end_time <= now - DAY  # until then, the failed task is reported instead
-    if stop.task and stop.task.operation is Operation.REBOOT:
-        return stop.task.end_time < now - MAX_REBOOT_PAUSE
-    if stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop):
-        is_being_created = stop.machine.lock in CREATION_LOCKS  # a clone has no task of its own
-        return not (is_being_created or has_request_to_stay_off(history, stop))
-    return False
+def _probe_fresh(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a stop counts without Start at boot: for a day, or a week if the node caused it.
+
+    If the RRD data does not reach back to a crash, every machine that may have run then counts.
+    """
+    if stop.time > history.reader.now - DAY:
+        return stop.cause is not StopCause.UNKNOWN or is_unexplained_on_its_node(history, stop)
+    if stop.cause is StopCause.IN_BULK:
+        return stop.node_boot_time > history.reader.now - WEEK
+    return stop.node_boot_time in _fetch_recent_crashes(history, stop)
 
 
-def _is_in_last_week(history: TaskHistory, stop: Stop) -> bool:
-    """Whether a machine is known to have run, or to have failed to start, in the last week."""
+def _fetch_recent_crashes(history: TaskHistory, stop: Stop) -> list[float]:
+    """Return the times in the last week at which a stop's node booted without a prior shutdown."""
+    boots = fetch_boots(history, stop.run.node)
+    return [boot.time for boot in boots if boot.is_crash and boot.time > history.reader.now - WEEK]
+
+
+def _is_recent(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a machine ran or failed to start in the last week, or during a task still running."""
     since = history.reader.now - WEEK
-    start = find_failed_start_after(history, stop)
-    if start and start.end_time > since:
+    if stop.failed_start and stop.failed_start.end_time > since:
         return True
-    if stop.cause is StopCause.UNKNOWN:
-        return stop.time > since
-    return max(stop.time, stop.run.start) > since
-
-
-def _probe_just_cloned(history: TaskHistory, stop: Stop) -> bool:
-    """A clone inherits Start at boot, and has no task of its own."""
-    if stop.cause is not StopCause.UNKNOWN:
-        return False
-    return stop.machine.vm_id in fetch_cloned_ids(history, stop.machine, history.reader.now - HOUR)
-
-
-def _is_during_running_task(stop: Stop) -> bool:
-    task = stop.machine.task
-    return bool(task and stop.window and task.since <= stop.window.latest)
+    if stop.machine.task and stop.window and stop.machine.task.since <= stop.window.latest:
+        return True
+    return stop.time > since or (stop.cause is not StopCause.UNKNOWN and stop.run.start > since)
 
 
 def _fetch_stops_with_onboot(history: TaskHistory, stops: list[Stop]) -> list[Stop]:
-    """Return the stops of the machines that are set to start at boot."""
-    machines = _fetch_likeliest_first(history, stops)
-    configs = fetch_configs_in_rounds(history.reader, machines, ONBOOT_GAP_LABEL)
+    """Return the stops of the machines that are set to start at boot, the likeliest first."""
+    stops = sorted(stops, key=lambda stop: _fetch_lookup_rank(history, stop), reverse=True)
+    configs = fetch_configs_in_rounds(history.reader, [s.machine for s in stops], ONBOOT_GAP_LABEL)
     onboot_ids = {machine.vm_id for machine, config in configs if config.starts_at_boot}
     return [stop for stop in stops if stop.machine.vm_id in onboot_ids]
 
 
-def _fetch_likeliest_first(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
-    ranked = sorted(stops, key=lambda stop: _fetch_lookup_rank(history, stop), reverse=True)
-    return [stop.machine for stop in ranked]
-
-
 def _fetch_lookup_rank(history: TaskHistory, stop: Stop) -> tuple[bool, float]:
     """Rank highest the machines that a boot started, and then the latest starts and reboots."""
-    failed_start = find_failed_start_after(history, stop)
-    time = failed_start.start_time if failed_start else stop.run.start
+    time = stop.failed_start.start_time if stop.failed_start else stop.run.start
     boots = fetch_boots(history, stop.machine.node)
     was_at_boot = any(boot.startup and boot.startup.overlaps(time, time) for boot in boots)
     reboot_times = [task.start_time for task in get_lifetime(history, stop.machine).reboots]

@@ -11,10 +11,17 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.task_lists import NO_INDEX, TaskHistory
+from ..tasks.task_lists import NO_INDEX, TaskHistory, find_last_failed_start
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
-from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
+from .lifetimes import (
+    MAX_HA_DELAY,
+    MIGRATION_TYPES,
+    START_TYPES,
+    STOP_TYPES,
+    get_lifetime,
+    may_be_former_machine,
+)
 from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
 from .running_tasks import probe_excused_by_task
 from .runs import (
@@ -61,6 +68,7 @@ class Stop(NamedTuple):
         window: The bounds of `time`, if that is an estimate.
         outdated: The last known stop, if a failed start may have run the container since.
         expired_request: The shutdown or reboot that had stopped waiting for the guest by then.
+        failed_start: A stopped machine's last start, if it failed and no run has followed.
     """
 
     machine: Machine
@@ -72,19 +80,7 @@ class Stop(NamedTuple):
     window: StopWindow | None = None
     outdated: "Stop | None" = None
     expired_request: Task | None = None
-
-    @property
-    def was_intended(self) -> bool:
-        """True unless the stop is known to have been unintended."""
-        if self.cause is StopCause.NO_STOP_TASK:
-            return bool(self.task and self.task.operation is Operation.SHUTDOWN)
-        if self.cause is StopCause.IN_BULK:
-            return not self.node_boot_time
-        if self.cause is StopCause.BY_TASK:
-            return bool(
-                self.task and self.task.succeeded and self.task.operation is not Operation.ROLLBACK
-            )
-        return self.cause not in (StopCause.WITH_NODE, StopCause.BY_BACKUP)
+    failed_start: Task | None = None
 
 
 def fetch_last_stops(
@@ -116,7 +112,15 @@ def fetch_last_stops(
         if stop.time or (stop.window and stop.window.is_unread):
             stops.append(stop)
     by_vm_id = {stop.machine.vm_id: _discard_if_outdated(history, stop) for stop in stops}
-    return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+    return [_add_failed_start(history, by_vm_id[vm_id]) for vm_id in sorted(by_vm_id)]
+
+
+def _add_failed_start(history: TaskHistory, stop: Stop) -> Stop:
+    start = find_last_failed_start(get_lifetime(history, stop.machine).current_tasks)
+    if not start or may_be_former_machine(history, stop.machine, start.node, start.end_time):
+        return stop
+    has_worked = stop.time >= start.end_time + RRD_TOLERANCE  # although its task failed
+    return stop if has_worked else stop._replace(failed_start=start)
 
 
 def _discard_if_outdated(history: TaskHistory, stop: Stop) -> Stop:

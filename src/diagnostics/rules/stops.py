@@ -6,12 +6,12 @@ from itertools import pairwise
 
 from ...cluster.backups.replication import fetch_replica_nodes
 from ...cluster.guests.config import fetch_onboot_ids
-from ...cluster.guests.unwanted_stops import ONBOOT_GAP_LABEL, fetch_unwanted_stops
-from ...cluster.history.ha import HaStart, fetch_ha_starts
-from ...cluster.history.left_off import (
+from ...cluster.guests.unwanted_stops import (
+    ONBOOT_GAP_LABEL,
     fetch_lasting_stops,
-    find_failed_start_after,
+    fetch_unwanted_stops,
 )
+from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.running_tasks import probe_excused_by_task
 from ...cluster.history.runs import Ending, fetch_runs
@@ -76,7 +76,7 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
     reader = context.reader
     reads_log = context.has_few_machines
     onboot_ids = fetch_onboot_ids(reader, (stop.machine for stop in stops))
-    failures = _fetch_old_start_failures(context.fetch_history(), stops)
+    failures = _fetch_old_start_failures(reader, stops)
 
     def fetch_group_key(stop: Stop) -> tuple[bool, str, str | None]:
         vm_id = stop.machine.vm_id
@@ -128,13 +128,12 @@ def _describe_stops(stops: list[Stop], cause: str, times: TimeFormatter) -> str:
     return f"{describe_shared_problem(machines, 'stopped', stop_times)} Cause: {cause}."
 
 
-def _fetch_old_start_failures(history: TaskHistory, stops: list[Stop]) -> dict[int, StartFailure]:
+def _fetch_old_start_failures(reader: ClusterReader, stops: list[Stop]) -> dict[int, StartFailure]:
     """Return the failed starts by vm_id, except the last day's: `check_failed_tasks` has those."""
-    reader = history.reader
     workers = {
         stop.machine.vm_id: reader.api.submit(fetch_start_failure, reader, task)
         for stop in stops
-        if (task := find_failed_start_after(history, stop)) and task.end_time <= reader.now - DAY
+        if (task := stop.failed_start) and task.end_time <= reader.now - DAY
     }
     return {vm_id: worker.result() for vm_id, worker in workers.items()}
 

@@ -3,9 +3,14 @@
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
-from ...cluster.guests.unwanted_stops import MAX_DATED_STOPS, fetch_machines_to_date
+from ...cluster.guests.excuses import fetch_excuse
+from ...cluster.guests.unwanted_stops import (
+    MAX_DATED_STOPS,
+    fetch_machines_to_date,
+    is_start_forgotten,
+    is_unexplained_on_its_node,
+)
 from ...cluster.history.boots import fetch_boots, probe_booting
-from ...cluster.history.forgotten_runs import is_start_forgotten, is_unexplained_on_its_node
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import fetch_outages
@@ -207,7 +212,7 @@ def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None
     """Return None for a stop that a task shows, or that is older than its node's tasks."""
     if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
         return InferredEvent.STOP_BEFORE_BOOT
-    if is_unexplained_on_its_node(history, stop):
+    if is_unexplained_on_its_node(history, stop) and not fetch_excuse(history, stop.machine, stop):
         return InferredEvent.UNEXPLAINED_STOP
     return EVENT_TYPE_BY_STOP_CAUSE.get(stop.cause)
 
