@@ -49,7 +49,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
 )
 STATUS_ONLY_HINT = (
     "Only the machines' status was checked for problems. list_infrastructure has the rest, such as "
-    "disks, storages and backups."
+    "disks, storages and backups, and tells which stopped machines should be running."
 )
 MACHINES_ONLY_HINT = (
     "Only the machines and their storages were checked for problems. list_infrastructure has the "

@@ -65,7 +65,7 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
         separator="; ",
     )
     details.update(machine, stopped_by=cause or None)
-    if stop.time:
+    if stop.time and not (stop.window and stop.window.may_have_run_later):
         when = reader.fetch_time_formatter().format_with_age(stop.time)
         stop_time = f"about {when}{format_stop_uncertainty(stop)}" if stop.window else when
         details.update(machine, off_since=stop.time, off_since_time=stop_time)

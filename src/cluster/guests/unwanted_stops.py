@@ -5,19 +5,23 @@ search has a time limit, and at most MAX_DATED_STOPS of its results get a time. 
 """
 
 from dataclasses import replace
+from itertools import chain
 from typing import NamedTuple
 
 from ...models import Machine
 from ...text.times import DAY, WEEK
 from ..history.boots import fetch_boots
 from ..history.lifetimes import START_TYPES, get_lifetime
+from ..history.running_tasks import fetch_overdue_startall
 from ..history.stops import Stop, StopCause, fetch_last_stops
+from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
+from .config import fetch_onboot_ids
 from .config_search import fetch_configs_in_rounds
 from .excuses import fetch_excuse
 
-MAX_DATED_STOPS = 30  # each costs up to two requests for RRD data
+MAX_DATED_STOPS = 30  # each costs two requests or more for RRD data
 ONBOOT_GAP_LABEL = "start at boot of stopped machines"
 
 
@@ -28,10 +32,17 @@ class UnwantedStops(NamedTuple):
         recent: Those of the last day. The period is a week if the node caused the stop, or if the
             machine is set to start at boot. It lasts while a task from before the stop is running.
         old: The other stops of machines that are set to start at boot. They may have no time.
+        waiting: The machines that a boot should have started long ago, by that boot's task.
     """
 
     recent: list[Stop]
     old: list[Stop]
+    waiting: dict[Task, list[Machine]]
+
+    @property
+    def vm_ids(self) -> set[int]:
+        stopped = (stop.machine for stop in self.recent + self.old)
+        return {machine.vm_id for machine in chain(stopped, *self.waiting.values())}
 
 
 def fetch_lasting_stops(
@@ -49,7 +60,7 @@ def fetch_lasting_stops(
     since = 0 if dates_all else history.reader.now - DAY
     stops = fetch_last_stops(history, stopped, ["day"], since)
     undated = [s.machine for s in stops if not s.time and _fetch_recent_crashes(history, s)]
-    return _fetch_times_from_week(history, stops, undated)
+    return _fetch_times(history, stops, undated, ["day", "week"])
 
 
 def _is_off(machine: Machine) -> bool:
@@ -58,12 +69,12 @@ def _is_off(machine: Machine) -> bool:
     return machine.status == "stopped" or (runs_for_backup and bool(machine.task))
 
 
-def _fetch_times_from_week(
-    history: TaskHistory, stops: list[Stop], undated: list[Machine]
+def _fetch_times(
+    history: TaskHistory, stops: list[Stop], undated: list[Machine], timeframes: list[str]
 ) -> list[Stop]:
-    """Return `stops`, with those of the `undated` machines derived from the week's RRD data."""
+    """Return `stops`, with those of the `undated` machines derived from more RRD data."""
     stops_by_id = {stop.machine.vm_id: stop for stop in stops}
-    for stop in fetch_last_stops(history, undated, ["day", "week"]):
+    for stop in fetch_last_stops(history, undated, timeframes):
         window = (stop.outdated or stop).window
         if not (window and window.is_unread):
             stops_by_id[stop.machine.vm_id] = stop
@@ -77,16 +88,37 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     for stop in stops:
         if _probe_fresh(history, stop.outdated or stop):
             fresh.append(stop)
-        elif _is_undated(history, stop) or _probe_problem(history, stop):
+        elif is_undated(history, stop) or _probe_problem(history, stop):
             candidates.append(stop)
     candidates = _fetch_stops_with_onboot(history, candidates)
     undated = _select_machines_to_date(history, candidates)
-    candidates = _fetch_times_from_week(history, candidates, undated)
+    candidates = _fetch_times(history, candidates, undated, ["day", "week"])
+    unseen = [s.machine for s in candidates if s.machine in undated and _may_have_old_run(s)]
+    candidates = _fetch_times(history, candidates, unseen, ["month", "year"])
 
     problems = [stop for stop in fresh + candidates if _probe_problem(history, stop)]
-    problems.sort(key=lambda stop: stop.machine.vm_id)
-    recent = [stop for stop in problems if stop in fresh or _is_recent(history, stop)]
-    return UnwantedStops(recent, old=[stop for stop in problems if stop not in recent])
+    onboot_ids = fetch_onboot_ids(history.reader, (stop.machine for stop in problems))
+    unwanted = UnwantedStops([], [], {})
+    for stop in sorted(problems, key=lambda stop: stop.machine.vm_id):
+        if stop.machine.vm_id in onboot_ids and (task := _fetch_awaited_startall(history, stop)):
+            unwanted.waiting.setdefault(task, []).append(stop.machine)
+        elif stop in fresh or _is_recent(history, stop):
+            unwanted.recent.append(stop)
+        else:
+            unwanted.old.append(stop)
+    return unwanted
+
+
+def _fetch_awaited_startall(history: TaskHistory, stop: Stop) -> Task | None:
+    """Return a boot's overdue task, unless the machine has had a start since that task began."""
+    task = fetch_overdue_startall(history, stop.machine.node)
+    last_start = stop.failed_start.start_time if stop.failed_start else stop.run.start
+    return task if task and last_start < task.start_time else None
+
+
+def _may_have_old_run(stop: Stop) -> bool:
+    """Whether nothing shows a machine's origin. Its tasks may have left with a removed node."""
+    return stop.has_no_start and not stop.run.start
 
 
 def _probe_problem(history: TaskHistory, stop: Stop) -> bool:
@@ -100,7 +132,7 @@ def _is_gap(history: TaskHistory, stop: Stop) -> bool:
     if stop.cause is not StopCause.UNKNOWN or stop.failed_start or history.is_hidden:
         return history.is_hidden
     unread_nodes = history.reader.nodes.keys() - history.indexes.keys()
-    return bool(unread_nodes) and not is_start_forgotten(history, stop)
+    return bool(unread_nodes) and not _is_start_forgotten(history, stop)
 
 
 def _is_reported_as_failed_task(history: TaskHistory, stop: Stop) -> bool:
@@ -110,7 +142,7 @@ def _is_reported_as_failed_task(history: TaskHistory, stop: Stop) -> bool:
         return False
     if stop.task and stop.task.succeeded:
         return stop.task.operation in (Operation.REBOOT, Operation.MIGRATE)
-    return stop.cause is StopCause.UNKNOWN and not stop.time
+    return not (stop.is_run_known or stop.time)
 
 
 def fetch_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
@@ -119,14 +151,14 @@ def fetch_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Mach
 
 
 def _select_machines_to_date(history: TaskHistory, stops: list[Stop]) -> list[Machine]:
-    undated = [stop.machine for stop in stops if _is_undated(history, stop)]
+    undated = [stop.machine for stop in stops if is_undated(history, stop)]
     if len(undated) > MAX_DATED_STOPS:
         reason = f"they are read for only {MAX_DATED_STOPS} machines that start at boot"
         history.reader.gaps.add("stop times", reason)
     return undated[:MAX_DATED_STOPS]
 
 
-def is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
+def _is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
     """Whether no task began or ended a run, and the nodes have discarded tasks of that time.
 
     A task list that could not be read does not count. It may have the shutdown, and is a gap.
@@ -142,14 +174,12 @@ def is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
 def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
     """Whether its node has no task for a stop, but another node may have forgotten one."""
     is_on_record = stop.time > history.find_start_of_record([stop.run.node])
-    return is_on_record and stop.cause is StopCause.UNKNOWN and is_start_forgotten(history, stop)
+    return is_on_record and stop.cause is StopCause.UNKNOWN and _is_start_forgotten(history, stop)
 
 
-def _is_undated(history: TaskHistory, stop: Stop) -> bool:
-    """Whether a stop has no task, and lacks the time that would link it to a shutdown."""
-    if stop.time:
-        return False
-    return stop.cause is StopCause.NO_STOP_TASK or is_start_forgotten(history, stop)
+def is_undated(history: TaskHistory, stop: Stop) -> bool:
+    """Whether only more RRD data can show if a machine has run, and when it stopped."""
+    return not (stop.time or stop.outdated or _is_gap(history, stop))
 
 
 def _probe_fresh(history: TaskHistory, stop: Stop) -> bool:
@@ -175,9 +205,10 @@ def _is_recent(history: TaskHistory, stop: Stop) -> bool:
     since = history.reader.now - WEEK
     if stop.failed_start and stop.failed_start.end_time > since:
         return True
-    if stop.machine.task and stop.window and stop.machine.task.since <= stop.window.latest:
+    task = stop.machine.task
+    if task and stop.window and task.since <= stop.window.latest and not stop.has_no_start:
         return True
-    return stop.time > since or (stop.cause is not StopCause.UNKNOWN and stop.run.start > since)
+    return stop.time > since or (stop.is_run_known and stop.run.start > since)
 
 
 def _fetch_stops_with_onboot(history: TaskHistory, stops: list[Stop]) -> list[Stop]:

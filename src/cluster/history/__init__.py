@@ -32,6 +32,7 @@ Known limits, and what the answers say instead:
 - A node's shutdown and a bulk shutdown by root are the same task. Only later tasks, RRD data or a
   boot soon afterwards can tell them apart. Otherwise the answer reports the bulk shutdown.
 - Where tasks are missing, the reuse of an ID is invisible, and the backup of a stopped VM looks
-  like a run. The timeline and the peaks then warn of reused IDs. A stop time is "unconfirmed", and
-  ignores a VM's runs of less than six hours.
+  like a run. The timeline and the peaks then warn of reused IDs. A stop time is "unconfirmed". If
+  a VM may have run since for less than six hours, its row has no time, and a finding says "or
+  later".
 """

@@ -16,6 +16,10 @@ from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import MACHINE_SUBJECT, Operation
 
 ORIGIN_TYPES = ("qmcreate", "vzcreate", "qmrestore", "vzrestore")
+INCOMING_MIGRATION_TYPES = ("qmtunnel", "vzmtunnel")
+ARRIVAL_TYPES = (*ORIGIN_TYPES, *INCOMING_MIGRATION_TYPES)
+# A live import, a live restore and a remote migration start the guest without a start task.
+LIVE_ARRIVAL_TYPES = ("qmcreate", "qmrestore", *INCOMING_MIGRATION_TYPES)
 LIFECYCLE_TYPES = frozenset((*ORIGIN_TYPES, "qmdestroy", "vzdestroy"))
 START_TYPES = ("qmstart", "vzstart")
 SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown")
@@ -70,6 +74,12 @@ class Lifetime:
         """The task that created the machine or last restored it from a backup."""
         origins = (t for t in reversed(self.tasks) if t.type in ORIGIN_TYPES and t.succeeded)
         return next(origins, None)
+
+    @cached_property
+    def arrival(self) -> Task | None:
+        """Like `origin`, but a migration from another cluster counts too."""
+        arrivals = (t for t in reversed(self.tasks) if t.type in ARRIVAL_TYPES and t.succeeded)
+        return next(arrivals, None)
 
     @cached_property
     def backups(self) -> list[Task]:

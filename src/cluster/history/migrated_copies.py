@@ -18,10 +18,15 @@ from ..tasks.logs import fetch_log_details, probe_log_details_lost
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .clones import fetch_cloned_ids
-from .lifetimes import LIFECYCLE_TYPES, MIGRATION_TYPES, START_TYPES, get_lifetime
+from .lifetimes import (
+    INCOMING_MIGRATION_TYPES,
+    LIFECYCLE_TYPES,
+    MIGRATION_TYPES,
+    START_TYPES,
+    get_lifetime,
+)
 from .runs import LATE_MIGRATION_FAILURE
 
-INCOMING_MIGRATION_TYPES = ("qmtunnel", "vzmtunnel")
 TYPES_ENDING_COPY = (*START_TYPES, *LIFECYCLE_TYPES, *INCOMING_MIGRATION_TYPES)
 ABORTED_MIGRATION = "migration aborted"  # the machine has not moved, as when a lock prevents it
 

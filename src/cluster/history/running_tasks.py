@@ -6,6 +6,7 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
+from .boots import fetch_boots
 
 TASK_GRACE_PERIOD = HOUR
 # These can stop or start their machine, however long they take.
@@ -33,6 +34,18 @@ def probe_excused_by_task(history: TaskHistory, machine: Machine) -> bool:
         for task in history.running
         if task.vm_id == machine.vm_id or (not task.id and task.node == machine.node)
     )
+
+
+def fetch_overdue_startall(history: TaskHistory, node: str) -> Task | None:
+    """Return the startall task of a node's boot if it has been running for over an hour.
+
+    That task waits for quorum, and for the starts of earlier machines, without a time limit.
+    """
+    boots = fetch_boots(history, node)
+    task = boots[-1].startup if boots else None
+    if task and task.is_running and task.start_time < history.reader.now - TASK_GRACE_PERIOD:
+        return task
+    return None
 
 
 def _probe_controls_power(history: TaskHistory, task: Task, machine: Machine) -> bool:

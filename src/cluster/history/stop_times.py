@@ -15,6 +15,7 @@ from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
 MAX_PRECISE_WINDOW = 60 * MINUTE  # two rows of the day's data in Proxmox VE 8
+MAX_CONCLUSIVE_STEP = 3 * HOUR  # of the week's data in Proxmox VE 8; coarser rows hide long runs
 MIN_CERTAIN_RUN = 6 * HOUR  # a shorter one may be a backup whose task is forgotten
 
 
@@ -26,6 +27,8 @@ class StopWindow(NamedTuple):
         earliest, latest: The bounds of the time.
         metrics_end: The latest time, assuming that the run ended when its metrics did.
         is_unread: The request for the RRD data failed.
+        covers_start: The data shows the time at which the run would have begun.
+        short_run_end: The end of the last run that was ignored as a possible backup, or 0.
     """
 
     time: int
@@ -33,6 +36,12 @@ class StopWindow(NamedTuple):
     latest: float
     metrics_end: float
     is_unread: bool = False
+    covers_start: bool = False
+    short_run_end: int = 0
+
+    @property
+    def may_have_run_later(self) -> bool:
+        return self.short_run_end > self.latest
 
     @property
     def cut_off(self) -> "StopWindow":
@@ -110,6 +119,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
     _, run, backups, backups_known_since = query
     time = 0
     earliest = run.start
+    short_run_end = window.short_run_end
     stopped_at = unmeasured_at = math.inf
     for stretch in stretches:
         # Only the rows that lie within the run count: the others may show another run.
@@ -139,6 +149,22 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             unmeasured_at = min(unmeasured_at, start + margin)
         elif not stretch.is_running:
             stopped_at = min(stopped_at, start + margin)
+        elif may_be_backup:
+            short_run_end = max(short_run_end, end)
     latest = min(window.latest, stopped_at)
     metrics_end = min(latest, unmeasured_at) if time else latest
-    return StopWindow(int(min(time, latest)), min(earliest, latest), latest, metrics_end)
+    return StopWindow(
+        int(min(time, latest)),
+        min(earliest, latest),
+        latest,
+        metrics_end,
+        covers_start=window.covers_start or any(_covers(s, run.start) for s in stretches),
+        short_run_end=short_run_end,
+    )
+
+
+def _covers(stretch: Stretch, time: float) -> bool:
+    """Whether a stretch has the first whole row after a time. Earlier rows may be empty."""
+    if stretch.is_running is None or stretch.step > MAX_CONCLUSIVE_STEP:
+        return False
+    return stretch.start <= time + stretch.step + RRD_TOLERANCE and stretch.end > time

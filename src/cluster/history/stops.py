@@ -11,10 +11,16 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
-from ..tasks.task_lists import NO_INDEX, TaskHistory, find_last_failed_start
+from ..tasks.task_lists import (
+    NO_INDEX,
+    TYPES_LEAVING_MACHINE_STOPPED,
+    TaskHistory,
+    find_last_failed_start,
+)
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
 from .lifetimes import (
+    LIVE_ARRIVAL_TYPES,
     MAX_HA_DELAY,
     MIGRATION_TYPES,
     START_TYPES,
@@ -49,8 +55,8 @@ class StopCause(Enum):
     """Why a machine stopped."""
 
     UNKNOWN = auto()  # the tasks have expired or are hidden from the token
-    NEVER_RAN = auto()
-    RESTORED = auto()  # restored from a backup and not started since
+    NO_START = auto()  # neither a task nor the RRD data that was read shows a run
+    RESTORED = auto()  # the same, since the machine was restored from a backup
     BY_TASK = auto()  # a stop task, or a task that failed to start it again
     IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
     WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
@@ -69,6 +75,7 @@ class Stop(NamedTuple):
         outdated: The last known stop, if a failed start may have run the container since.
         expired_request: The shutdown or reboot that had stopped waiting for the guest by then.
         failed_start: A stopped machine's last start, if it failed and no run has followed.
+        may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
     """
 
     machine: Machine
@@ -81,6 +88,21 @@ class Stop(NamedTuple):
     outdated: "Stop | None" = None
     expired_request: Task | None = None
     failed_start: Task | None = None
+    may_have_run: bool = False
+
+    @property
+    def bounds(self) -> tuple[float, float]:
+        """The earliest and the latest possible time."""
+        return (self.window.earliest, self.window.latest) if self.window else (self.time, self.time)
+
+    @property
+    def has_no_start(self) -> bool:
+        return self.cause in (StopCause.NO_START, StopCause.RESTORED)
+
+    @property
+    def is_run_known(self) -> bool:
+        """Whether the machine is known to have run, and how that run ended."""
+        return not (self.has_no_start or self.cause is StopCause.UNKNOWN)
 
 
 def fetch_last_stops(
@@ -186,10 +208,11 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     """
     lifetime = get_lifetime(history, machine)
     runs = fetch_runs(history, machine)
-    origin = lifetime.origin
-    if origin and not (runs and runs[-1].end > origin.start_time):
-        time = origin.end_time
-        runs = [Run(origin.node, time, end=time, ending=Ending.BY_TASK, stop_task=origin)]
+    arrival = lifetime.arrival
+    if arrival and not (runs and runs[-1].end > arrival.start_time):
+        has_stayed = all(t.node == machine.node for t in lifetime.current_tasks if t.guest_type)
+        nodes = [machine.node] if has_stayed and not machine.managed else history.reader.nodes
+        return _build_possible_run(history, machine, arrival.end_time, nodes)
     since = runs[-1].end if runs else lifetime.start
     is_complete = history.complete_since <= since
     if runs and is_complete:
@@ -201,7 +224,14 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     may_have_returned = may_have_left and history.reader.nodes.keys() - history.indexes.keys()
     if runs and runs[-1].node == machine.node and not may_have_returned:
         return runs[-1]
-    ending = Ending.NO_TASK if is_complete else Ending.UNKNOWN
+    return _build_possible_run(history, machine, since, history.reader.nodes)
+
+
+def _build_possible_run(
+    history: TaskHistory, machine: Machine, since: float, nodes: Iterable[str]
+) -> Run:
+    """Return a run that only RRD data can confirm. Any of the `nodes` may have its stop task."""
+    ending = Ending.NO_TASK if history.find_start_of_record(nodes) <= since else Ending.UNKNOWN
     return Run(machine.node, since, end=history.reader.now, ending=ending)
 
 
@@ -216,7 +246,7 @@ def _fetch_stops(
             unverified.append(stop)
         else:
             results.append(stop)
-    queries = [_build_query(history, stop) for stop in unverified]
+    queries = [_build_query(history, stop, timeframes) for stop in unverified]
     windows = fetch_stop_windows(history.reader, queries, timeframes)
     for stop, window in zip(unverified, windows, strict=True):
         if stop.time and not (window.time and window.latest + RRD_TOLERANCE < stop.time):
@@ -234,10 +264,10 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
     return bool(stop.task and is_instant(stop.task)) and now - DAY < stop.time < now
 
 
-def _build_query(history: TaskHistory, stop: Stop) -> StopQuery:
+def _build_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) -> StopQuery:
     machine = stop.machine
     run = stop.run
-    if machine.type != "qemu":
+    if machine.type != "qemu" or not timeframes:  # backups matter only in a VM's RRD data
         return StopQuery(machine.path, run)
     # Without a start task, the run may cover a time in which the machine was on other nodes.
     nodes = [run.node] if run.start_task else history.reader.nodes
@@ -260,10 +290,6 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
         time = task.start_time
     if not task:
         return Stop(machine, run, StopCause.UNKNOWN)
-    if task.operation is Operation.CREATE:
-        return Stop(machine, run, StopCause.NEVER_RAN)
-    if task.operation is Operation.RESTORE:
-        return Stop(machine, run, StopCause.RESTORED)
     for job in history.list_jobs(run.node):
         if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
             boot = fetch_next_boot(history, run.node, time)
@@ -291,7 +317,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     """Determine why a machine stopped, for a run that no successful stop task ended.
 
     The cause is unknown if a missing task may have stopped the machine. Otherwise the first cause
-    that fits applies: the node went down, a task is still running, the machine never ran, or
+    that fits applies: the node went down, a task is still running, no run is known, or
     whatever the tasks around the stop show.
     """
     machine = stop.machine
@@ -301,9 +327,9 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if run.ending is Ending.UNKNOWN and run.node not in history.indexes:
         return stop._replace(time=0)  # backups and short runs mislead without their tasks
     if _may_lack_stop_task(history, run, window):
-        return _find_rollback(history, stop, window) or stop
-    if machine.lock == "suspended" and is_last:
-        return stop  # a VM never hibernates without a task
+        return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
+    if machine.lock == "suspended" and is_last:  # a VM never hibernates without a task
+        return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
 
     boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
     # A node that shuts down stops each running machine with a task.
@@ -316,17 +342,37 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
         return stop._replace(cause=StopCause.DURING_TASK, task=_find_running_stop(history, machine))
     # A clone has no task at all: the clone task has the ID of its source.
     if not (window.time or run in fetch_runs(history, machine)):
-        return stop if window.is_unread else stop._replace(cause=StopCause.NEVER_RAN)
+        return _classify_stop_without_run(history, stop, window)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
 
 
-def _find_rollback(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop | None:
-    if stop.run.start_task or not stop.time:  # with a start on record, a rollback ends the run
+def _classify_stop_without_run(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
+    arrival = get_lifetime(history, stop.machine).arrival
+    if not arrival or stop.run.start > arrival.end_time:
+        return stop if window.is_unread else stop._replace(cause=StopCause.NO_START)
+    return stop._replace(
+        cause=StopCause.RESTORED if arrival.operation is Operation.RESTORE else StopCause.NO_START,
+        may_have_run=arrival.type in LIVE_ARRIVAL_TYPES and not window.covers_start,
+    )
+
+
+def _fetch_stop_of_unrecorded_run(
+    history: TaskHistory, stop: Stop, window: StopWindow
+) -> Stop | None:
+    """Return the stop by a task, such as a rollback, that ended a run seen only in RRD data."""
+    if stop.run.start_task or not stop.time:
         return None
-    for task in reversed(get_lifetime(history, stop.machine).tasks):
-        is_rollback = task.operation is Operation.ROLLBACK and task.succeeded
-        if is_rollback and task.overlaps(window.earliest, window.latest):
-            return stop._replace(cause=StopCause.BY_TASK, task=task)
+    lifetime = get_lifetime(history, stop.machine)
+    for task in reversed(lifetime.tasks):
+        if (
+            task.type in TYPES_LEAVING_MACHINE_STOPPED
+            and task.succeeded
+            and task.overlaps(window.earliest - RRD_TOLERANCE, window.latest)
+            and task not in lifetime.migration_by_step
+            and not find_backups_during(history, lifetime, task)
+        ):
+            run = stop.run._replace(end=task.start_time, ending=Ending.BY_TASK, stop_task=task)
+            return _fetch_stop_by_task(history, stop.machine, run)
     return None
 
 
@@ -389,8 +435,8 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     if probe_copy_or_clone(history, stop.machine) or probe_migration_unread(history, stop.machine):
         return stop
     tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
-    if rollback := _find_rollback(history, stop, window):
-        return rollback
+    if stop_by_task := _fetch_stop_of_unrecorded_run(history, stop, window):
+        return stop_by_task
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
     backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
     if window.is_precise:

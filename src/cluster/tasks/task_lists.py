@@ -118,7 +118,7 @@ class TaskHistory:
         creation_times: When each machine was created or restored; since Proxmox VE 9.3.
         is_empty: /cluster/tasks failed or is empty, so the running tasks are unknown.
         is_hidden: The token may lack Sys.Audit. It then sees only its own tasks on each node.
-        horizon: The start of the period that the call is about. Older runs are not derived.
+        horizon: A week ago, or the start of a longer period. Older runs are not derived.
         derived: The results of the functions marked `once_per_call`.
     """
 

@@ -15,7 +15,7 @@ from .task_remarks import fetch_kill_line
 NO_STOP_TASK = "no stop task in Proxmox"
 STOP_CAUSE_TEXTS = {
     StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but a stop mode backup ran at about that time",
-    StopCause.NEVER_RAN: "no start is on record",
+    StopCause.NO_START: "no start is on record",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
     StopCause.WITH_NODE: "went down with the node, or just before it",
@@ -82,6 +82,8 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return _describe_stop_task(task, format_user(task, stop.machine))
     if task and stop.cause is StopCause.DURING_TASK:
         return f"the {task.label} by {format_user(task, stop.machine)} is still running"
+    if stop.cause is StopCause.RESTORED and stop.may_have_run:
+        return "no start is on record since it was restored"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.expired_request:

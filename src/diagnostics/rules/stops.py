@@ -1,47 +1,37 @@
-"""Report machines that stopped unexpectedly, that HA restarted, or that keep restarting."""
+"""Report machines that are off without an excuse, or that keep stopping without a task."""
 
-from collections import Counter
 from collections.abc import Iterator
-from itertools import pairwise
 
-from ...cluster.backups.replication import fetch_replica_nodes
 from ...cluster.guests.config import fetch_onboot_ids
+from ...cluster.guests.recurring_stops import fetch_recurring_stops
 from ...cluster.guests.unwanted_stops import (
     ONBOOT_GAP_LABEL,
     fetch_lasting_stops,
     fetch_unwanted_stops,
 )
-from ...cluster.history.ha import HaStart, fetch_ha_starts
-from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.running_tasks import probe_excused_by_task
-from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.history.stops import Stop, StopCause
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import group_by, inflect, join_present, join_truncated
+from ...text.formatting import MAX_NAMES, group_by, inflect, join_present
 from ...text.names import (
     describe_shared_problem,
-    format_names_or_count,
     format_names_or_ids,
     join_machine_labels,
     join_machine_names,
-    join_or_count,
 )
-from ...text.sanitize import sanitize
-from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
+from ...text.times import DAY, WEEK, TimeFormatter
 from ...transport.reader import ClusterReader
 from ..explanations.start_failures import StartFailure, explain_start_failures, fetch_start_failure
 from ..explanations.stop_clues import explain_journal_search, explain_memory_before_stops
 from ..explanations.stops import explain_stop, format_stop_uncertainty
-from .base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
+from .base import Finding, Rule, RuleContext, Severity, Topic
 
 MAX_ONBOOT_LOOKUPS = 30  # among the machines that somebody shut down
 UNKNOWN_CAUSE = "the task history of that time is incomplete, so the cause is unknown"
-MIN_REPORTED_RESTARTS = 10  # in one day
-MAX_RESTART_PAUSE = 5 * MINUTE  # a stop and a start that are this close count as a restart
 
 
 def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
@@ -49,17 +39,60 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     history = context.fetch_history()
     stops = fetch_lasting_stops(history, context.fetch_machines(), dates_all=context.has_details)
-    recent, old = fetch_unwanted_stops(history, stops)
-    yield from _check_unexpected_stops(context, recent)
+    unwanted = fetch_unwanted_stops(history, stops)
+    recurring = fetch_recurring_stops(history, context.fetch_machines())
+    for startall, machines in unwanted.waiting.items():
+        yield Finding(Severity.WARNING, _explain_waiting_machines(reader, startall, machines))
+    yield from _check_unexpected_stops(context, unwanted.recent, recurring)
+    for vm_id in sorted(recurring.keys() - unwanted.vm_ids):
+        yield _check_recurring_stops(history, recurring[vm_id])
     yield from _check_shutdowns_during_tasks(context)
-    if old:
-        yield Finding(Severity.NOTICE, _describe_old_stops(old))
+    if unwanted.old:
+        yield Finding(Severity.NOTICE, _describe_old_stops(unwanted.old))
     requested = [
         stop
         for stop in stops
-        if _was_requested_in_last_week(stop, reader.now) and stop not in recent
+        if _was_requested_in_last_week(stop, reader.now)
+        and stop.machine.vm_id not in unwanted.vm_ids
     ]
     yield from _check_requested_stops(reader, requested)
+
+
+def _explain_waiting_machines(
+    reader: ClusterReader, startall: Task, machines: list[Machine]
+) -> str:
+    since = reader.fetch_time_formatter().format_with_age(startall.start_time)
+    return (
+        f"Set to start at boot, but still stopped: {format_names_or_ids(machines)}. "
+        f"{inflect(machines, 'It waits', 'They wait')} for the bulk start (startall) on "
+        f"{startall.node}, which has been running since {since}."
+    )
+
+
+def _check_recurring_stops(history: TaskHistory, series: list[Stop]) -> Finding:
+    last = series[-1]
+    times = history.reader.fetch_time_formatter()
+    since = times.format(series[0].bounds[0])
+    when = _format_stop_time(last, times) if last.time else times.format_when(*last.bounds)
+    memory = explain_memory_before_stops(history, [last])
+    text = join_present(
+        f"{last.machine.label} has {_count_stops(series)} since {since}, most recently {when}.",
+        memory,
+        explain_journal_search(history, [last]),
+        separator=" ",
+    )
+    return Finding(Severity.WARNING if memory else Severity.NOTICE, text)
+
+
+def _describe_recurrence(series: list[Stop], times: TimeFormatter) -> str:
+    """Return the sentence to add to the finding about a machine that is off."""
+    when = times.format_when(*series[0].bounds, *series[-1].bounds)
+    return f"{series[0].machine.short} {_count_stops(series)} {when}."
+
+
+def _count_stops(series: list[Stop]) -> str:
+    cause = "a shutdown from inside, or a crash"
+    return f"stopped without a Proxmox task ({cause}) {len(series)} times"
 
 
 def _describe_old_stops(stops: list[Stop]) -> str:
@@ -68,7 +101,9 @@ def _describe_old_stops(stops: list[Stop]) -> str:
     return f"Set to start at boot, but still stopped: {names}. {advice}, or turn off Start at boot."
 
 
-def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator[Finding]:
+def _check_unexpected_stops(
+    context: RuleContext, stops: list[Stop], recurring: dict[int, list[Stop]]
+) -> Iterator[Finding]:
     """Report the machines that stopped unexpectedly.
 
     The finding is a warning if the machine is set to start at boot, and otherwise a notice.
@@ -97,6 +132,9 @@ def _check_unexpected_stops(context: RuleContext, stops: list[Stop]) -> Iterator
         starts = [] if error is None else [failures[machine.vm_id] for machine in machines]
         if starts:
             text += f" {explain_start_failures(reader, machines, starts)}"
+        for machine in machines[:MAX_NAMES]:
+            if series := recurring.get(machine.vm_id):
+                text += f" {_describe_recurrence(series, reader.fetch_time_formatter())}"
         text = join_present(
             text,
             _explain_running_tasks(reader, machines),
@@ -142,6 +180,8 @@ def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     if not stop.time:  # the RRD data is unavailable, or does not reach back to the crash
         return f"{times.format_when(stop.node_boot_time)} or earlier"
     when = times.format_when(stop.time, is_estimate=bool(stop.window))
+    if stop.window and stop.window.may_have_run_later:
+        when += " or later"
     return when + format_stop_uncertainty(stop)
 
 
@@ -192,91 +232,4 @@ def _check_shutdowns_during_tasks(context: RuleContext) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text)
 
 
-def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines that should run, and that HA restarted or recovered in the last day."""
-    history = context.fetch_history()
-    times = context.reader.fetch_time_formatter()
-    running = [m for m in context.fetch_machines() if m.runs or m.ha == "started"]
-    ha_starts = fetch_ha_starts(history, running, times.now - DAY)
-    starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
-    for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
-        actor = "HA" if is_certain else "HA probably"
-        starts_by_name = group_by(starts, lambda start: start.machine.short)
-        if lost_node:
-            names = join_or_count(starts_by_name)
-            when = times.format_when(*(start.task.start_time for start in starts))
-            text = f"{actor} recovered {names} {when} after losing node {lost_node}."
-            machines = {start.machine.vm_id: start.machine for start in starts}.values()
-            if replicated := [m for m in machines if fetch_replica_nodes(context.reader, m)]:
-                text += (
-                    f" The disks of {format_names_or_count(replicated)} are replicated, so the "
-                    "writes after the last sync are lost."
-                )
-        else:
-            names = join_or_count(
-                [f"{name} {_explain_restarts(history, g)}" for name, g in starts_by_name.items()]
-            )
-            pronoun = inflect(starts_by_name, "it", "they")
-            text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
-        yield Finding(Severity.WARNING, text)
-
-
-def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
-    """Say when HA restarted one machine, and how often if that is certain.
-
-    The first start on record is not known to be a restart, and a start that failed may have worked.
-    """
-    latest = starts[0]
-    moments = [start.task.start_time for start in starts]
-    since = min(moments) - MAX_HA_DELAY
-    has_failed_start = any(
-        task.operation is Operation.START and task.failed and task.overlaps(since, max(moments))
-        for task in get_lifetime(history, latest.machine).tasks
-    )
-    is_on_record = latest.task.node in history.indexes and history.complete_since <= since
-    times = history.reader.fetch_time_formatter()
-    if (latest.is_certain and is_on_record and not has_failed_start) or len(starts) == 1:
-        return format_occasions(moments, times, history.complete_since)
-    return f"repeatedly {times.format_when(*moments)}"
-
-
-def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
-    """Report the machines that were reset or restarted again and again in the last day."""
-    history = context.fetch_history()
-    times = context.reader.fetch_time_formatter()
-    since = times.now - DAY
-    task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
-    descriptions = []
-    for machine in context.fetch_machines():
-        if task_counts[machine.vm_id] < MIN_REPORTED_RESTARTS:
-            continue
-        restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
-        if len(restarts) >= MIN_REPORTED_RESTARTS:
-            moments = [task.start_time for task in restarts]
-            occasions = format_occasions(moments, times, history.complete_since)
-            users = join_truncated(
-                sorted({sanitize(format_user(task, machine), 80) for task in restarts})
-            )
-            descriptions.append(f"{machine.short} {occasions} by {users}")
-    if descriptions:
-        text = f"Reset or restarted again and again: {join_truncated(descriptions, '; ')}."
-        yield Finding(Severity.WARNING, text)
-
-
-def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
-    """Return a machine's resets and reboots, and the stops that a start followed at once."""
-    tasks = get_lifetime(history, machine).tasks
-    return [task for task in tasks if task.type == "qmreset" and task.succeeded] + [
-        run.stop_task
-        for run, following in pairwise(fetch_runs(history, machine))
-        if run.ending is Ending.BY_TASK
-        and run.stop_task
-        and following.start - run.stop_task.end_time < MAX_RESTART_PAUSE
-    ]
-
-
-RULES = (
-    Rule("unexpected stops", Topic.MACHINE, check_stopped_machines, (NODE_TASKS,)),
-    Rule("HA restarts", Topic.MACHINE, check_ha_restarts, (NODE_TASKS,)),
-    Rule("repeated restarts", Topic.MACHINE, check_repeated_restarts, (NODE_TASKS,)),
-)
+RULES = (Rule("unexpected stops", Topic.MACHINE, check_stopped_machines, (NODE_TASKS,)),)

@@ -151,11 +151,20 @@ def _is_countable(
         return False  # other outages can be part of the lines about boots
     if first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
         return False  # a job that fails at once does not name its machines
+    if first.window and _may_lack_stops(scope, group):
+        return False
     actions = {(entry.type, entry.subject) for entry in group}
     return len(group) == 1 or not any(
         (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
         for entry in hidden
     )
+
+
+def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
+    if group[0].type in (InferredEvent.STOP_BEFORE_BOOT, InferredEvent.STOP_WITH_NODE):
+        return True  # such a stop is listed only if RRD data dates it
+    # A stop after which HA restarted the machine appears only as that restart.
+    return any(scope.machines[entry.vm_id].managed for entry in group if entry.vm_id)
 
 
 def _has_failed_job_during(scope: TimelineScope, group: EntryGroup) -> bool:

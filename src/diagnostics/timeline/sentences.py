@@ -36,19 +36,21 @@ SENTENCE_BY_EVENT_TYPE = {
         "HA restarted {machines}{count} after a stop that nobody had requested"
     ),
     InferredEvent.STOP_BY_BACKUP: (
-        "{machines} stopped without a Proxmox task, at about the time of a stop mode backup"
+        "{machines} stopped without a Proxmox task{count}, at about the time of a stop mode backup"
     ),
-    InferredEvent.STOP_WITH_NODE: "{machines} stopped when node {node} went down, or just before",
+    InferredEvent.STOP_WITH_NODE: (
+        "{machines} stopped{count} when node {node} went down, or just before"
+    ),
     InferredEvent.STOP_BEFORE_BOOT: (
-        "{machines} stopped without a Proxmox task, before or when node {node} went down"
+        "{machines} stopped without a Proxmox task{count}, before or when node {node} went down"
     ),
     InferredEvent.STOP_WITHOUT_TASK: (
-        "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash)"
+        "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash){count}"
     ),
-    InferredEvent.UNEXPLAINED_STOP: "{machines} stopped; the cause is unknown",
-    InferredEvent.LATE_STOP: "{machines} {cause}",
+    InferredEvent.UNEXPLAINED_STOP: "{machines} stopped{count}; the cause is unknown",
+    InferredEvent.LATE_STOP: "{machines} {cause}{count}",
     InferredEvent.RESTART_WITHOUT_TASK: (
-        "{machines} restarted without a Proxmox task, as the uptime shows"
+        "{machines} restarted without a Proxmox task{count}, as the uptime shows"
     ),
 }
 # RRD data cannot tell a stop with the node from one in the minutes before.

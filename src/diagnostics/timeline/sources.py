@@ -7,7 +7,7 @@ from ...cluster.guests.excuses import fetch_excuse
 from ...cluster.guests.unwanted_stops import (
     MAX_DATED_STOPS,
     fetch_machines_to_date,
-    is_start_forgotten,
+    is_undated,
     is_unexplained_on_its_node,
 )
 from ...cluster.history.boots import fetch_boots, probe_booting
@@ -196,10 +196,10 @@ def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]
 def _fetch_last_stops(
     scope: TimelineScope, machines: list[Machine], timeframes: list[str]
 ) -> list[Stop]:
-    """If many machines' starts are forgotten, date only the stops of those that start at boot."""
+    """If many machines have no start task, date only the stops of those that start at boot."""
     history = scope.history
     stops = fetch_last_stops(history, machines, timeframes, scope.start)
-    undated = [stop for stop in stops if not stop.time and is_start_forgotten(history, stop)]
+    undated = [stop for stop in stops if not stop.run.start_task and is_undated(history, stop)]
     if scope.vm_ids is not None and len(undated) <= MAX_DATED_STOPS:
         selected = [stop.machine for stop in undated]
     else:

@@ -278,6 +278,7 @@ SYNTHETIC_SCENARIOS = [
             add_rrd_data_until(112, 60),
             add_rrd_data_until(103, 120),
             add_rrd_data_until(104, -200),
+            add_rrd_data_until(105, 9),
         ),
         *(add_rrd_data_until(108, 63), add_rrd_data_until(109, -61)),
         add_task(build_task_row("qmigrate", 106, 15, node="pve2"), []),

@@ -242,9 +242,6 @@ OTHER_ENDINGS = {
     "no Start at boot": lambda at: [NO_ONBOOT],
     "template": lambda at: [set_machine("qemu/100", template=1)],
     "HA": lambda at: [set_resource("qemu/100", hastate="stopped")],
-    "never ran": lambda at: [add_task_at(at, "qmcreate", 100)],
-    "restored": lambda at: [add_task_at(at, "qmrestore", 100)],
-    "expired tasks": lambda at: [*remove_tasks("pve1"), add_task_at(0, "aptupdate")],
     "hidden tasks": lambda at: remove_tasks("pve1", "pve2", "pve3"),
     "booting": lambda at: [set_boot_time(NOW - START - 30)],
 }

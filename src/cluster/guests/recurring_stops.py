@@ -1,0 +1,73 @@
+"""The machines that start at boot, and keep stopping without a task.
+
+The tasks show the candidates: a start that follows a start. Only those cost requests. A stop is not
+counted if the start before it is forgotten.
+"""
+
+from ...models import Machine
+from ...text.formatting import group_by
+from ...text.times import WEEK, TimeFormatter
+from ..history.boots import fetch_boots
+from ..history.runs import Ending, fetch_runs
+from ..history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
+from ..tasks.task_lists import TaskHistory
+from .config_search import fetch_configs_in_rounds
+from .unwanted_stops import MAX_DATED_STOPS
+
+MIN_RECURRING_STOPS = 3  # in the last week
+MIN_RECURRING_DAYS = 2  # an installation can take several shutdowns on one day
+GAP_LABEL = "repeated stops"
+TIMEFRAMES = ("day", "week")
+
+
+def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict[int, list[Stop]]:
+    """Return each such machine's stops of the last week by vm_id, oldest first."""
+    reader = history.reader
+    since = reader.now - WEEK
+    candidates = _fetch_candidates(history, machines, since)
+    stopped = [machine for machine in candidates if machine.status == "stopped"]
+    stops = fetch_earlier_stops(history, candidates, TIMEFRAMES, since, reader.now, ha_starts=())
+    stops += fetch_last_stops(history, stopped, TIMEFRAMES)
+    counted = sorted((stop for stop in stops if _is_counted(stop, since)), key=_estimate_time)
+    return {
+        vm_id: series
+        for vm_id, series in group_by(counted, lambda stop: stop.machine.vm_id).items()
+        if _is_recurring(series, reader.fetch_time_formatter())
+    }
+
+
+def _fetch_candidates(history: TaskHistory, machines: list[Machine], since: float) -> list[Machine]:
+    suspects = [machine for machine in machines if _probe_suspect(history, machine, since)]
+    configs = fetch_configs_in_rounds(history.reader, suspects, GAP_LABEL)
+    candidates = [machine for machine, config in configs if config.starts_at_boot]
+    if len(candidates) > MAX_DATED_STOPS:
+        history.reader.gaps.add(GAP_LABEL, f"they are counted for only {MAX_DATED_STOPS} machines")
+    return candidates[:MAX_DATED_STOPS]
+
+
+def _probe_suspect(history: TaskHistory, machine: Machine, since: float) -> bool:
+    """Whether enough runs have no stop task, and the crashes of nodes may not explain them all."""
+    if machine.managed or machine.template or (machine.uptime or 0) > WEEK:
+        return False
+    runs = [r for r in fetch_runs(history, machine) if r.ending is Ending.NO_TASK and r.end > since]
+    if len(runs) < MIN_RECURRING_STOPS:
+        return False
+    boots = (boot for node in {run.node for run in runs} for boot in fetch_boots(history, node))
+    crash_times = {boot.time for boot in boots if boot.is_crash}
+    return any(run.end not in crash_times for run in runs)
+
+
+def _is_counted(stop: Stop, since: float) -> bool:
+    if stop.cause is not StopCause.NO_STOP_TASK or stop.node_boot_time or stop.expired_request:
+        return False
+    return (stop.time or stop.run.start) > since
+
+
+def _estimate_time(stop: Stop) -> float:
+    """Without RRD data, the next start stands for the stop."""
+    return stop.time or stop.run.end
+
+
+def _is_recurring(series: list[Stop], times: TimeFormatter) -> bool:
+    days = {times.to_local(_estimate_time(stop)).date() for stop in series}
+    return len(series) >= MIN_RECURRING_STOPS and len(days) >= MIN_RECURRING_DAYS

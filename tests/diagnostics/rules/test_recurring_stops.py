@@ -1,0 +1,71 @@
+"""Test the finding on a machine that keeps stopping without a task, and is started again."""
+
+import pytest
+
+from tests.support.events import START, add_crashes, add_task_at
+from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.stopped_vm import TIMEOUT, list_problems_of_vm, set_metrics_until
+from tests.support.tasks import DAY, HOUR
+from tests.support.transcripts import run_scenario
+
+DAILY = [-days * DAY - 2 * HOUR for days in (3, 2, 1, 0)]
+
+
+def restart_at(times):
+    """Let VM 100 be started again at these times, each within seconds of a stop."""
+    starts = [add_task_at(at, "qmstart", 100) for at in (-20 * DAY, *times)]
+    uptime = set_machine("qemu/100", uptime=NOW - START - max(times))
+    return [*starts, uptime, *set_metrics_until(DAY)]
+
+
+@pytest.mark.parametrize(("percent", "severity"), [(50, "NOTICE"), (97, "WARNING")])
+def test_recurring_stops_are_counted(ask, percent, severity):
+    rows = [{"time": t, "memtotal": 100, "memused": percent} for t in range(NOW - DAY, NOW, 60)]
+    state = *restart_at(DAILY), set_response("/nodes/pve1/rrddata?timeframe=day", rows)
+    (problem,) = ask(*state).data["attention"]
+    assert problem.startswith(
+        f"{severity}: VM 100 (web) on pve1 has stopped without a Proxmox task (a shutdown from "
+        "inside, or a crash) 4 times since Mon 15:30, most recently at about 16:00 (3 h ago)."
+    )
+    assert problem.endswith('journalctl --since "2026-12-17 15:54" --until "2026-12-17 16:05"')
+    assert problem in ask(*state, tool="list_machines", name="100").text
+
+
+def test_a_machine_that_is_off_now_gets_one_finding(ask):
+    death = set_machine("qemu/100", status="stopped", uptime=0), *set_metrics_until(-HOUR)
+    (problem,) = list_problems_of_vm(ask(*restart_at(DAILY), *death))
+    assert problem.startswith("WARNING: VM 100 (web) on pve1 stopped at about 17:00")
+    assert "5 times between Mon" in problem
+
+
+def shut_down_daily(**options):
+    return [add_task_at(at - 300, "qmshutdown", 100, **options) for at in DAILY]
+
+
+HARMLESS_STATES = {
+    "twice": (DAILY[2:], []),
+    "on one day": ([-4 * HOUR, -3 * HOUR, -2 * HOUR], []),
+    "too old": ([at - 5 * DAY for at in DAILY], []),
+    "late shutdowns": (DAILY, shut_down_daily(status=TIMEOUT)),
+    "crashes of the node": (DAILY, add_crashes(*(at - 60 for at in DAILY[1:]))),
+    "HA": (DAILY, [set_resource("qemu/100", hastate="started")]),
+    "no Start at boot": (DAILY, [set_response("/nodes/pve1/qemu/100/config?current=1", {})]),
+}
+
+
+@pytest.mark.parametrize("state", HARMLESS_STATES)
+def test_other_restarts_are_no_problem(ask, state):
+    times, overrides = HARMLESS_STATES[state]
+    assert not list_problems_of_vm(ask(*restart_at(times), *overrides))
+
+
+def test_a_machine_that_tasks_stop_costs_no_request(monkeypatch):
+    scenario = infrastructure_scenario("", *restart_at(DAILY), *shut_down_daily())
+    _, replay = run_scenario(scenario, monkeypatch)
+    assert not [path for path in replay.source_by_path if "/qemu/100/" in path]
+
+
+def test_a_merged_event_gives_its_number(ask):
+    text = ask(*restart_at([at - DAY for at in DAILY]), since="6d").text
+    assert "Proxmox task (a shutdown from inside, or a crash) 4 times, once a day." in text
