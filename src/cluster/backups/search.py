@@ -87,9 +87,10 @@ def fetch_backup_logs(
             for key, (job, _) in due.items():
                 if tasks := searches.get(key):
                     searches[key] = _fetch_likeliest_first(history, job, tasks)
-        batch = {task for tasks in searches.values() for task in _get_batch(tasks, size)}
-        logs |= fetch_vzdump_logs(history.reader, batch - logs.keys())
-        searches = _advance_searches(searches, logs, size)
+        batches = _select_batches(searches, size)
+        wanted = {task for batch in batches.values() for task in batch}
+        logs |= fetch_vzdump_logs(history.reader, wanted - logs.keys())
+        searches = _advance_searches(searches, batches, logs)
     machines_by_id = {machine.vm_id: machine for machine in machines}
     filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
     return sorted(filtered_logs, key=lambda log: -log.task.start_time)
@@ -115,12 +116,16 @@ def _fetch_likeliest_first(history: TaskHistory, job: BackupJob, tasks: list[Tas
     return sorted(tasks, key=rank)
 
 
-def _get_batch(tasks: list[Task], size: int) -> list[Task]:
-    """Return the first tasks: `size` for each node, because a job's run has a task on each."""
-    return tasks[: size * len({task.node for task in tasks})]
+def _select_batches(searches: Searches, size: int) -> Searches:
+    """Return each search's first tasks: `size` per node, because a job's run has a task on each."""
+    distinct = {id(tasks): tasks for tasks in searches.values()}  # most machines share a list
+    node_counts = {key: len({task.node for task in tasks}) for key, tasks in distinct.items()}
+    return {key: tasks[: size * node_counts[id(tasks)]] for key, tasks in searches.items()}
 
 
-def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int) -> Searches:
+def _advance_searches(
+    searches: Searches, batches: Searches, logs: dict[Task, BackupLog]
+) -> Searches:
     """Return the tasks that remain to be read after a batch of each search.
 
     Once a good backup is found, only the tasks that ended after it can have a later one.
@@ -130,7 +135,7 @@ def _advance_searches(searches: Searches, logs: dict[Task, BackupLog], size: int
     for (vm_id, storage), tasks in searches.items():
         if not tasks:
             continue
-        batch = _get_batch(tasks, size)
+        batch = batches[vm_id, storage]
         results = get_backup_results([logs[task] for task in batch], vm_id, storage)
         since = find_last_good_backup(results).end_time
         remaining[vm_id, storage] = [

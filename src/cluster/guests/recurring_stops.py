@@ -4,11 +4,14 @@ The tasks show the candidates: a start that follows a start. Only those cost req
 counted if the start before it is forgotten.
 """
 
+from itertools import pairwise
+
 from ...models import Machine
 from ...text.formatting import group_by
 from ...text.times import WEEK, TimeFormatter
 from ..history.boots import fetch_boots
-from ..history.runs import Ending, fetch_runs
+from ..history.lifetimes import START_TYPES, STOP_TYPES, get_lifetime
+from ..history.runs import Ending, fetch_runs, find_backups_during
 from ..history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ..tasks.task_lists import TaskHistory
 from .config_search import fetch_configs_in_rounds
@@ -16,6 +19,7 @@ from .unwanted_stops import MAX_DATED_STOPS
 
 MIN_RECURRING_STOPS = 3  # in the last week
 MIN_RECURRING_DAYS = 2  # an installation can take several shutdowns on one day
+POWER_TYPES = frozenset((*START_TYPES, *STOP_TYPES))
 GAP_LABEL = "repeated stops"
 TIMEFRAMES = ("day", "week")
 
@@ -24,7 +28,10 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
     """Return each such machine's stops of the last week by vm_id, oldest first."""
     reader = history.reader
     since = reader.now - WEEK
-    candidates = _fetch_candidates(history, machines, since)
+    # Deriving a week of runs for every machine would slow the overview down.
+    restarted = [machine for machine in machines if _has_start_after_start(history, machine, since)]
+    history = history.extend_to(since)
+    candidates = _fetch_candidates(history, restarted, since)
     stopped = [machine for machine in candidates if machine.status == "stopped"]
     stops = fetch_earlier_stops(history, candidates, TIMEFRAMES, since, reader.now, ha_starts=())
     stops += fetch_last_stops(history, stopped, TIMEFRAMES)
@@ -34,6 +41,17 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
         for vm_id, series in group_by(counted, lambda stop: stop.machine.vm_id).items()
         if _is_recurring(series, reader.fetch_time_formatter())
     }
+
+
+def _has_start_after_start(history: TaskHistory, machine: Machine, since: float) -> bool:
+    """Whether a start since a time has no stop before it, apart from the step of a backup."""
+    lifetime = get_lifetime(history, machine)
+    tasks = [task for task in lifetime.tasks if task.type in POWER_TYPES and task.succeeded]
+    return any(
+        previous.type in START_TYPES or find_backups_during(history, lifetime, previous)
+        for previous, task in pairwise(tasks)
+        if task.type in START_TYPES and task.start_time > since
+    )
 
 
 def _fetch_candidates(history: TaskHistory, machines: list[Machine], since: float) -> list[Machine]:
@@ -47,7 +65,7 @@ def _fetch_candidates(history: TaskHistory, machines: list[Machine], since: floa
 
 def _probe_suspect(history: TaskHistory, machine: Machine, since: float) -> bool:
     """Whether enough runs have no stop task, and the crashes of nodes may not explain them all."""
-    if machine.managed or machine.template or (machine.uptime or 0) > WEEK:
+    if machine.managed or machine.template:
         return False
     runs = [r for r in fetch_runs(history, machine) if r.ending is Ending.NO_TASK and r.end > since]
     if len(runs) < MIN_RECURRING_STOPS:

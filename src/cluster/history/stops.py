@@ -124,17 +124,26 @@ def fetch_last_stops(
             others.append((machine, run))
     stops = _fetch_stops(history, traced, timeframes)
     stops += _fetch_stops(history, others, () if since else timeframes)
+    stops += _fetch_stops_after_failures(history, stops, timeframes)
+    by_vm_id = {stop.machine.vm_id: stop for stop in stops}
+    return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def _fetch_stops_after_failures(
+    history: TaskHistory, stops: list[Stop], timeframes: Sequence[str]
+) -> list[Stop]:
+    """Return corrected stops for the machines that have a failed task."""
+    by_vm_id = {s.machine.vm_id: s for s in stops if s.machine.vm_id in history.failed_ids}
     # A start can work although its task fails. Only the RRD data then shows the run.
     retries = [
         (stop.machine, retry)
-        for stop in stops
+        for stop in by_vm_id.values()
         if (retry := _find_failed_start(history, stop.machine, stop.run.end, history.reader.now))
     ]
     for stop in _fetch_stops(history, retries, timeframes):
         if stop.time or (stop.window and stop.window.is_unread):
-            stops.append(stop)
-    by_vm_id = {stop.machine.vm_id: _discard_if_outdated(history, stop) for stop in stops}
-    return [_add_failed_start(history, by_vm_id[vm_id]) for vm_id in sorted(by_vm_id)]
+            by_vm_id[stop.machine.vm_id] = stop
+    return [_add_failed_start(history, _discard_if_outdated(history, s)) for s in by_vm_id.values()]
 
 
 def _add_failed_start(history: TaskHistory, stop: Stop) -> Stop:

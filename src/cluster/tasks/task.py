@@ -146,15 +146,15 @@ def parse_task(row: TaskRow) -> Task:
     user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
         user += f"!{row['tokenid']}"
-    return Task(
-        upid=str(row.get("upid") or ""),
-        type=str(row.get("type") or ""),
-        status=_parse_status(str(row.get("status") or "RUNNING")),
-        start_time=parse_int(row.get("starttime")) or 0,
-        end_time=parse_int(row.get("endtime")) or 0,
-        node=str(row.get("node") or ""),
-        id=str(row.get("id") or ""),
-        user=user,
+    return Task(  # keyword arguments are slow, and a call can parse 20,000 tasks
+        str(row.get("upid") or ""),
+        str(row.get("type") or ""),
+        _parse_status(str(row.get("status") or "RUNNING")),
+        parse_int(row.get("starttime")) or 0,
+        parse_int(row.get("endtime")) or 0,
+        str(row.get("node") or ""),
+        str(row.get("id") or ""),
+        user,
     )
 
 

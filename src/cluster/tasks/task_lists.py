@@ -3,6 +3,7 @@
 import math
 import re
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
+from copy import copy
 from functools import cached_property, wraps
 from itertools import chain
 from operator import attrgetter
@@ -61,8 +62,7 @@ NO_INDEX = NodeTaskIndex({})
 
 def parse_tasks(data: object) -> list[Task]:
     """Parse a task list, newest first, omitting console sessions."""
-    tasks = map(parse_task, parse_rows(data))
-    return [task for task in tasks if task.type not in CONSOLE_TYPES]
+    return [parse_task(row) for row in parse_rows(data) if row.get("type") not in CONSOLE_TYPES]
 
 
 def parse_task_index(data: object) -> NodeTaskIndex:
@@ -118,7 +118,7 @@ class TaskHistory:
         creation_times: When each machine was created or restored; since Proxmox VE 9.3.
         is_empty: /cluster/tasks failed or is empty, so the running tasks are unknown.
         is_hidden: The token may lack Sys.Audit. It then sees only its own tasks on each node.
-        horizon: A week ago, or the start of a longer period. Older runs are not derived.
+        horizon: The start of the period that the call is about. Older runs are not derived.
         derived: The results of the functions marked `once_per_call`.
     """
 
@@ -151,6 +151,15 @@ class TaskHistory:
             for node, tasks in group_by(recent, attrgetter("node")).items()
         }
         self._nodes = sorted(self._recent.keys() | indexes.keys())
+
+    def extend_to(self, horizon: float) -> "TaskHistory":
+        """Return a history of the same tasks, whose runs reach back at least to `horizon`."""
+        if self.horizon <= horizon:
+            return self
+        history = copy(self)
+        history.horizon = horizon
+        history.derived = {}
+        return history
 
     @once_per_call
     def list_tasks(self, vm_id: int | None) -> list[Task]:

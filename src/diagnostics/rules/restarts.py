@@ -1,6 +1,5 @@
 """Report machines that HA restarted, or that tasks keep restarting."""
 
-from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -78,10 +77,10 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
     history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
     since = times.now - DAY
-    task_counts = Counter(task.vm_id for task in history.list_tasks_active_since(since))
     descriptions = []
     for machine in context.fetch_machines():
-        if task_counts[machine.vm_id] < MIN_REPORTED_RESTARTS:
+        latest = history.list_tasks(machine.vm_id)[-MIN_REPORTED_RESTARTS:]
+        if len(latest) < MIN_REPORTED_RESTARTS or latest[0].start_time <= since:
             continue
         restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
         if len(restarts) >= MIN_REPORTED_RESTARTS:
