@@ -27,8 +27,12 @@ class DiskUsers(NamedTuple):
         return all(map(_is_partition, self.devices))
 
     @property
+    def has_only_device_files(self) -> bool:
+        """A container may have a disk's device file only to read its SMART data."""
+        return all(device.kind is DeviceKind.DEVICE_FILE for device in self.devices)
+
+    @property
     def has_whole_disk(self) -> bool:
-        """A container's device file does not count: it may only serve to read SMART data."""
         return any(d.kind is DeviceKind.DISK and not _is_partition(d) for d in self.devices)
 
 

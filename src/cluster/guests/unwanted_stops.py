@@ -117,8 +117,9 @@ def _fetch_awaited_startall(history: TaskHistory, stop: Stop) -> Task | None:
 
 
 def _may_have_old_run(stop: Stop) -> bool:
-    """Whether nothing shows a machine's origin. Its tasks may have left with a removed node."""
-    return stop.has_no_start and not stop.run.start
+    """Whether only the lack of a start task excuses a machine. A removed node may have had it."""
+    is_covered = stop.window and stop.window.covers_start
+    return stop.has_no_start and not (stop.may_have_run or is_covered)
 
 
 def _probe_problem(history: TaskHistory, stop: Stop) -> bool:

@@ -41,6 +41,8 @@ AGENT_REFUSALS = (
 )
 # Version 9 then neither freezes nor thaws (guest_fs_freeze_applicable in QemuServer/Agent.pm).
 ALREADY_FROZEN_LINE = "INFO: skipping guest filesystem freeze - already frozen"
+# The end of a line in versions 8 and 9. The backup then neither freezes nor thaws.
+SILENT_AGENT_SUFFIX = "agent configured but not running?"
 # The task still ends with OK. A target that does not exist is in single quotes.
 FAILED_NOTIFICATION_LINE = re.compile(
     rf"^ERROR: {NOTIFICATION_ERROR} [`']([\w.-]+|<[^<>\n]+>)[`']", re.MULTILINE
@@ -67,6 +69,7 @@ class BackupResult(NamedTuple):
     start_time: int = 0  # 0 if the log does not say
     thaw_error: str = ""  # the guest's file systems may have stayed frozen
     was_already_frozen: bool = False
+    was_agent_silent: bool = False
 
     @property
     def archive_time(self) -> int:
@@ -225,6 +228,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         excluded_disks=tuple(excluded_disks),
         thaw_error=_parse_thaw_error("\n".join(lines)),
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
+        was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
     )
 
 

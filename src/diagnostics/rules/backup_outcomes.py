@@ -107,7 +107,7 @@ def _find_unfinished_run(
     if last.end_time >= job.last_due:
         return None
     blocker = find_blocking_backup(history, machine.node, job.last_due)
-    if blocker and may_be_stuck(history, blocker):
+    if blocker and _has_run_too_long(history, blocker, job):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
     for log in logs:
         if _is_unfinished_run(log, job, machine) and was_on_node_at(
@@ -135,14 +135,14 @@ def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machin
         and task.node == machine.node
         and log.is_scheduled
         and job_matches_log(job.row, log)
-        and not may_be_stuck(history, task)
-        and not _has_outlasted_schedule(task, job, history.reader.now)
+        and not _has_run_too_long(history, task, job)
     )
 
 
-def _has_outlasted_schedule(task: Task, job: BackupJob, now: float) -> bool:
+def _has_run_too_long(history: TaskHistory, task: Task, job: BackupJob) -> bool:
     due_count = sum(time > task.start_time for time in job.due_times)
-    return due_count >= OVERRUN_DUE_TIMES and now - task.start_time > OVERRUN_DURATION
+    is_long = history.reader.now - task.start_time > OVERRUN_DURATION
+    return (is_long and due_count >= OVERRUN_DUE_TIMES) or may_be_stuck(history, task)
 
 
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:

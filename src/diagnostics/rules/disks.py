@@ -137,6 +137,8 @@ def _probe_used_by_node(reader: ClusterReader, node: str, row: DiskRow, users: D
     """Whether a node uses a passed-through disk too. `used` may show only what the guest wrote."""
     if parse_bool(row.get("mounted")) or probe_possible_boot_disk(reader, node, row):
         return True
+    if users.has_only_device_files and row.get("used"):
+        return True
     groups = fetch_disk_groups(reader, node, row)
     if not users.has_whole_disk:
         return bool(groups)

@@ -106,6 +106,8 @@ def _check_recurring_failures(history: TaskHistory, source: Machine, clones: lis
 
 def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesById) -> list[Task]:
     tasks = list_lifetimes(history, vm_id)[-1].current_tasks if vm_id else history.list_tasks(None)
+    # A new clone is another machine, so it resolves nothing until it has worked.
+    tasks = [task for task in tasks if not (task.is_running and task.operation is Operation.CLONE)]
     return find_unresolved_failures(tasks, machines.get(vm_id))
 
 
@@ -156,7 +158,7 @@ def _explain_failure(
 def _describe_failed_clones(history: TaskHistory, source: Machine) -> str:
     """Count a machine's failed clones since the last one that worked. Return "" for only one."""
     lifetime = get_lifetime(history, source)
-    clones = [task for task in lifetime.tasks if task.operation is Operation.CLONE]
+    clones = [t for t in lifetime.tasks if t.operation is Operation.CLONE and not t.is_running]
     failures = list(takewhile(lambda task: task.failed, reversed(clones)))
     may_lack_tasks = history.find_start_of_record([source.node]) > lifetime.start
     count = format_repeat_count(len(failures), may_lack_tasks and len(failures) == len(clones))

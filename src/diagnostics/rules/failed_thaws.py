@@ -5,7 +5,7 @@ This uses only the logs that the call reads anyway, which are mainly those of th
 
 from collections.abc import Iterator
 
-from ...cluster.backups.backups import get_backup_results
+from ...cluster.backups.backups import NO_BACKUP, get_backup_results
 from ...cluster.guests.disk_writes import fetch_start_of_write_pause
 from ...cluster.history.lifetimes import get_lifetime
 from ...cluster.tasks.failure_reasons import normalize_error
@@ -31,7 +31,7 @@ def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[
         (machine, last)
         for machine in context.fetch_machines()
         if machine.vm_id in failed_ids and machine.runs
-        if (last := get_backup_results(logs, machine.vm_id)[0]).may_leave_frozen
+        if (last := _find_last_chance_to_thaw(logs, machine)).may_leave_frozen
         if not _has_booted_since(history, machine, last.archive_time)
     ]
     workers = [
@@ -51,6 +51,12 @@ def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[
             f"{inflect(group, 'the', 'each')} guest responds."
         )
         yield Finding(Severity.NOTICE, text)
+
+
+def _find_last_chance_to_thaw(logs: list[BackupLog], vm: Machine) -> BackupResult:
+    """A backup that gets no answer from the guest agent leaves a frozen VM frozen."""
+    results = get_backup_results(logs, vm.vm_id)
+    return next((result for result in results if not result.was_agent_silent), NO_BACKUP)
 
 
 def _check_disk_writes(reader: ClusterReader, vm: Machine, backup: BackupResult) -> Finding | None:

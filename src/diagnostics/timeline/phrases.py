@@ -99,22 +99,23 @@ def format_repetitions(group: EntryGroup) -> str:
     if len(subjects) == len(group):
         return ""
     count = format_count(len(group), group)
+    if len(subjects) > 1 and _is_estimated_stop(group[0]):
+        return f"{count} in total"
     if len(subjects) > 1:
-        return f" ({count.strip()} in total)" if _has_number(group) else ""
+        return f" ({count.strip()} in total)" if group[0].is_countable else ""
     interval = find_regular_interval(group)
     return f"{count}, {_format_interval(interval)}" if interval else count
 
 
 def format_count(count: int, group: EntryGroup) -> str:
     if count > 1 and not group[0].is_countable:
-        return f" {count} or more times" if _has_number(group) else " repeatedly"
+        # Without a number, the times of several stops would read as the bounds of one.
+        return f" {count} or more times" if _is_estimated_stop(group[0]) else " repeatedly"
     return format_repeat_count(count, group[0].may_have_more)
 
 
-def _has_number(group: EntryGroup) -> bool:
-    """Without a number, the times of several stops would read as the bounds of one."""
-    first = group[0]
-    return first.is_countable or bool(first.window and first.vm_id)
+def _is_estimated_stop(entry: Entry) -> bool:
+    return bool(entry.window and entry.vm_id)
 
 
 def _format_interval(seconds: float) -> str:

@@ -260,3 +260,9 @@ UNCONFIRMED_FREEZES = {
 def test_a_failed_thaw_stays_a_notice_without_that_evidence(call, state):
     problems = call(*FAILED_THAW, *UNCONFIRMED_FREEZES[state]()).data["attention"]
     assert [problem[:6] for problem in problems if "thaw" in problem] == ["NOTICE"]
+
+
+def test_a_later_backup_that_cannot_reach_the_agent_does_not_end_the_warning(call):
+    line = "INFO: skipping guest filesystem freeze - agent configured but not running?"
+    later = add_backup_with_lines(line, start=THIS_MORNING - 900)
+    assert "has written nothing" in call(*FAILED_THAW, later, *stop_writes(LAST_NIGHT)).text

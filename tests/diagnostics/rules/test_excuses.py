@@ -89,7 +89,7 @@ OTHER_TYPES = sorted(
 )
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", range(45))
 def test_a_guest_that_ran_after_any_other_tasks_is_named(ask, seed):
     random = Random(seed)
     machine, other_prefix = random.choice([("qemu/100", "vz"), ("lxc/200", "qm")])

@@ -126,3 +126,17 @@ def test_a_jobs_task_excuses_it_for_two_due_times_and_six_hours(
     warnings = " ".join(list_warnings(run_scenario(scenario, monkeypatch)[0]))
     assert ("that run was missed" in warnings) is is_missed
     assert "stop" not in warnings
+
+
+def test_a_task_that_waits_for_the_lock_does_not_excuse_a_hung_job(monkeypatch):
+    due = LAST_NIGHT + 20 * HOUR
+    waiting = "INFO: trying to get global lock - waiting..."
+    scenario = backup_scenario(
+        "",
+        due + 600,
+        add_backup_job(due, 2 * HOUR, all=1, node="pve1"),
+        add_backup_task(LAST_NIGHT - 2 * HOUR, 100, 101),
+        add_running_backup(LAST_NIGHT),
+        add_failed_backup(due + 2, "RUNNING", waiting, endtime=None),
+    )
+    assert "that run was missed" in run_scenario(scenario, monkeypatch)[0].text

@@ -79,6 +79,7 @@ def test_a_containers_device_file_does_not_clear_the_nodes_storages(ask):
     config = set_response("/nodes/pve1/lxc/200/config?current=1", {"dev0": "/dev/sdb"})
     (problem,) = list_section(ask(fail_disk(), config, **OTHER_VM), "Problems")
     assert "passed through to CT 200" in problem
+    assert "used for ext4. Back up its data, then replace it." in problem
 
 
 def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch):

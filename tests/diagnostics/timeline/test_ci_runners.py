@@ -45,6 +45,7 @@ def test_other_failed_clones_stay_quiet(ask, clones):
         (add_clones("x." + "x" * 37), "has failed 37 times in a row."),
         (add_clones("x" * 36, -3 * DAY) + add_clones("x"), "has failed 37 times in a row."),
         ([*add_clones("x" * 37), forget_tasks_before(-9 * DAY)], "at least 37 times in a row."),
+        ([*add_clones("xxx"), add_task_at(0, "qmclone", 900, status=None)], "3 times in a row."),
         (add_clones("x.x"), f'{ERROR}".'),
     ],
 )
