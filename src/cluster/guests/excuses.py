@@ -13,7 +13,7 @@ from enum import Enum, auto
 
 from ...models import Machine
 from ...text.times import DAY, HOUR, MINUTE, WEEK
-from ..history.boots import probe_booting
+from ..history.boots import fetch_boots, probe_booting
 from ..history.clones import fetch_cloned_ids
 from ..history.lifetimes import ARRIVAL_TYPES, START_TYPES, STOP_TYPES, get_lifetime
 from ..history.migrated_copies import probe_may_run_elsewhere
@@ -24,10 +24,12 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
+from .config import fetch_onboot_ids
 from .machines import CREATION_LOCKS
 
 REQUESTS_TO_STAY_OFF = (Operation.SHUTDOWN, Operation.STOP, Operation.HA_STOP, Operation.HIBERNATE)
 NEW_MACHINE_PERIOD = HOUR  # until then, Proxmox VE 8 may have no row in the day's RRD data
+MAX_REBOOT_PREPARATION = 6 * HOUR  # from shutting the guests down by hand until the node's reboot
 MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of a VM's reboot task until its start task is listed
 
 
@@ -53,7 +55,7 @@ def fetch_excuse(history: TaskHistory, machine: Machine, stop: Stop | None = Non
     # A failed start shows that the machine should run. For a day, that task is the finding.
     if not stop or (stop.failed_start and stop.failed_start.end_time <= history.reader.now - DAY):
         return None
-    if _probe_request_to_stay_off(history, stop):
+    if _probe_request_to_stay_off(history, stop) and not _probe_stopped_for_reboot(history, stop):
         return Excuse.REQUEST_TO_STAY_OFF
     if _probe_never_ran(history, stop):
         return Excuse.NEVER_RAN
@@ -71,8 +73,6 @@ def _probe_about_to_start(history: TaskHistory, machine: Machine) -> bool:
 
 
 def _probe_request_to_stay_off(history: TaskHistory, stop: Stop) -> bool:
-    if stop.cause is StopCause.IN_BULK and stop.node_boot_time:
-        return False  # the node's own shutdown
     if stop.task:
         return stop.task.operation in REQUESTS_TO_STAY_OFF
     if stop.machine.lock == "suspended":
@@ -86,6 +86,18 @@ def _probe_request_to_stay_off(history: TaskHistory, stop: Stop) -> bool:
     # Before the week's RRD data, only the node's tasks rule out a start.
     record_start = history.find_start_of_record([stop.machine.node])
     return task.end_time >= min(record_start, history.reader.now - WEEK)
+
+
+def _probe_stopped_for_reboot(history: TaskHistory, stop: Stop) -> bool:
+    """Whether the node stopped a machine, or somebody did just before a boot that now hangs."""
+    if stop.cause is StopCause.IN_BULK and stop.node_boot_time:
+        return True
+    if not (stop.task and fetch_overdue_startall(history, stop.machine.node)):
+        return False
+    boot = fetch_boots(history, stop.machine.node)[-1]
+    down_since = boot.shutdown.start_time if boot.shutdown else boot.time
+    is_preparation = down_since - MAX_REBOOT_PREPARATION < stop.task.start_time < boot.time
+    return is_preparation and bool(fetch_onboot_ids(history.reader, [stop.machine]))
 
 
 def _fetch_last_power_task(history: TaskHistory, machine: Machine) -> Task | None:

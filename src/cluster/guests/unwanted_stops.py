@@ -13,7 +13,7 @@ from ...text.times import DAY, WEEK
 from ..history.boots import fetch_boots
 from ..history.lifetimes import START_TYPES, get_lifetime
 from ..history.running_tasks import fetch_overdue_startall
-from ..history.stops import Stop, StopCause, fetch_last_stops
+from ..history.stops import Stop, StopCause, fetch_last_stops, find_run_after_rollback
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -93,7 +93,9 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     candidates = _fetch_stops_with_onboot(history, candidates)
     undated = _select_machines_to_date(history, candidates)
     candidates = _fetch_times(history, candidates, undated, ["day", "week"])
-    unseen = [s.machine for s in candidates if s.machine in undated and _may_have_old_run(s)]
+    unseen = [
+        s.machine for s in candidates if s.machine in undated and _may_have_old_run(history, s)
+    ]
     candidates = _fetch_times(history, candidates, unseen, ["month", "year"])
 
     problems = [stop for stop in fresh + candidates if _probe_problem(history, stop)]
@@ -116,8 +118,11 @@ def _fetch_awaited_startall(history: TaskHistory, stop: Stop) -> Task | None:
     return task if task and last_start < task.start_time else None
 
 
-def _may_have_old_run(stop: Stop) -> bool:
-    """Whether only the lack of a start task excuses a machine. A removed node may have had it."""
+def _may_have_old_run(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a run before the week's RRD data would leave a machine without its excuse."""
+    if run := find_run_after_rollback(history, stop):
+        return run.start < history.reader.now - WEEK
+    # The start task may have left the cluster with a node.
     is_covered = stop.window and stop.window.covers_start
     return stop.has_no_start and not (stop.may_have_run or is_covered)
 
@@ -180,6 +185,8 @@ def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
 
 def is_undated(history: TaskHistory, stop: Stop) -> bool:
     """Whether only more RRD data can show if a machine has run, and when it stopped."""
+    if find_run_after_rollback(history, stop):
+        return True
     return not (stop.time or stop.outdated or _is_gap(history, stop))
 
 

@@ -124,9 +124,21 @@ def fetch_last_stops(
             others.append((machine, run))
     stops = _fetch_stops(history, traced, timeframes)
     stops += _fetch_stops(history, others, () if since else timeframes)
+    resumed = [(s.machine, later) for s in stops if (later := find_run_after_rollback(history, s))]
+    stops += [stop for stop in _fetch_stops(history, resumed, timeframes) if stop.time]
     stops += _fetch_stops_after_failures(history, stops, timeframes)
     by_vm_id = {stop.machine.vm_id: stop for stop in stops}
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def find_run_after_rollback(history: TaskHistory, stop: Stop) -> Run | None:
+    """Return a possible later run: a rollback to a snapshot with RAM has no start task."""
+    for task in reversed(get_lifetime(history, stop.machine).tasks):
+        if task.start_time < stop.run.end:
+            break
+        if task.type == "qmrollback" and task.succeeded:
+            return _build_possible_run(history, stop.machine, task.end_time, [stop.machine.node])
+    return None
 
 
 def _fetch_stops_after_failures(

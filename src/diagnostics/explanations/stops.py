@@ -65,9 +65,9 @@ def _format_margin(stop: Stop) -> str:
 
 
 def describe_late_stop(machine: Machine, request: Task) -> str:
-    """Example: went off after a reboot by ops@pve had timed out"""
+    """Example: after a reboot by ops@pve had timed out"""
     outcome = "timed out" if request.status in SHUTDOWN_TIMEOUT_STATUSES else "failed"
-    return f"went off after a {request.label} by {format_user(request, machine)} had {outcome}"
+    return f"after a {request.label} by {format_user(request, machine)} had {outcome}"
 
 
 def _describe_cause(stop: Stop, was_killed: bool) -> str:
@@ -87,7 +87,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.expired_request:
-        return describe_late_stop(stop.machine, stop.expired_request)
+        return f"went off {describe_late_stop(stop.machine, stop.expired_request)}"
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
     return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"

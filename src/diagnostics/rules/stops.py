@@ -181,7 +181,7 @@ def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
         return f"{times.format_when(stop.node_boot_time)} or earlier"
     when = times.format_when(stop.time, is_estimate=bool(stop.window))
     if stop.window and stop.window.may_have_run_later:
-        when += " or later"
+        return f"{when} or later, unconfirmed"
     return when + format_stop_uncertainty(stop)
 
 

@@ -48,7 +48,7 @@ SENTENCE_BY_EVENT_TYPE = {
         "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash){count}"
     ),
     InferredEvent.UNEXPLAINED_STOP: "{machines} stopped{count}; the cause is unknown",
-    InferredEvent.LATE_STOP: "{machines} {cause}{count}",
+    InferredEvent.LATE_STOP: "{machines} went off{count} {cause}",
     InferredEvent.RESTART_WITHOUT_TASK: (
         "{machines} restarted without a Proxmox task{count}, as the uptime shows"
     ),

@@ -9,7 +9,7 @@ from src.cluster.tasks.task_types import MACHINE_SUBJECT, TASK_TYPES
 from tests.support.events import ROOT, START, add_task_at, forget_tasks_before, set_boot_time
 from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import list_section
-from tests.support.stopped_vm import NO_ONBOOT, list_problems_of_vm, set_metrics_until
+from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, list_problems_of_vm, set_metrics_until
 from tests.support.tasks import DAY, HOUR
 
 STOPPED = set_machine("qemu/100", status="stopped")
@@ -82,6 +82,14 @@ def test_a_vm_that_arrived_running_may_be_stopped(ask, arrival, days):
     assert "no stop task" not in answer.text
 
 
+@pytest.mark.parametrize(("days", "levels"), [(2, ["WARNING"]), (9, ["NOTICE"]), (13, [])])
+def test_a_shutdown_does_not_excuse_a_vm_that_a_rollback_has_resumed(ask, days, levels):
+    tasks = add_task_at(-13 * DAY, "qmshutdown", 100), add_task_at(-12 * DAY, "qmrollback", 100)
+    metrics = set_metrics_until(-days * DAY, 8, timeframes=("day", "week", "month"))
+    problems = list_problems_of_vm(ask(*LONG_RUN, *tasks, *metrics))
+    assert [problem.partition(":")[0] for problem in problems] == levels
+
+
 OTHER_TYPES = sorted(
     name
     for name, task_type in TASK_TYPES.items()
@@ -126,6 +134,15 @@ def test_machines_that_wait_for_a_boots_task_are_one_warning_after_an_hour(ask, 
     assert problem.endswith("ago).")
     (problem,) = list_problems_of_vm(ask(*hang_at_boot(at), **LOOKUP))
     assert "It waits for the bulk start" in problem
+
+
+@pytest.mark.parametrize(
+    ("hours", "config", "count"), [(3, [], 1), (3, [NO_ONBOOT], 0), (20, [], 0)]
+)
+def test_a_shutdown_just_before_that_boot_is_no_request_to_stay_off(ask, hours, config, count):
+    shutdown = add_task_at(-hours * HOUR, "qmshutdown", 100)
+    problems = list_problems_of_vm(ask(*hang_at_boot(-2 * HOUR), shutdown, *config))
+    assert ["wait for" in problem for problem in problems] == [True] * count
 
 
 def test_a_boots_task_excuses_them_for_an_hour(ask):

@@ -57,7 +57,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
         Verb.SHUTDOWN_WITH_NODE,
     },
     r"(?:but|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
-    r"went off after a shutdown.*": {Verb.EXIT},
+    r"went off .*after a shutdown.*": {Verb.EXIT},
     r"shut itself down or its process exited": {Verb.EXIT},
     r"(?:stopped without a Proxmox task \(a )?shutdown from inside": {Verb.EXIT},
     r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
