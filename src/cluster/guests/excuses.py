@@ -95,6 +95,8 @@ def _probe_stopped_for_reboot(history: TaskHistory, stop: Stop) -> bool:
     if not (stop.task and fetch_overdue_startall(history, stop.machine.node)):
         return False
     boot = fetch_boots(history, stop.machine.node)[-1]
+    if stop.failed_start and stop.failed_start.start_time > boot.time:
+        return False  # that task is the finding
     down_since = boot.shutdown.start_time if boot.shutdown else boot.time
     is_preparation = down_since - MAX_REBOOT_PREPARATION < stop.task.start_time < boot.time
     return is_preparation and bool(fetch_onboot_ids(history.reader, [stop.machine]))

@@ -135,8 +135,10 @@ def _probe_problem(history: TaskHistory, stop: Stop) -> bool:
 
 def _is_gap(history: TaskHistory, stop: Stop) -> bool:
     """Whether a machine's excuse may be in a task list that could not be read."""
-    if stop.cause is not StopCause.UNKNOWN or stop.failed_start or history.is_hidden:
-        return history.is_hidden
+    if history.is_hidden:
+        return True
+    if stop.cause is not StopCause.UNKNOWN or stop.failed_start:
+        return False
     unread_nodes = history.reader.nodes.keys() - history.indexes.keys()
     return bool(unread_nodes) and not _is_start_forgotten(history, stop)
 
@@ -169,7 +171,7 @@ def _is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
 
     A task list that could not be read does not count. It may have the shutdown, and is a gap.
     """
-    if stop.run.start_task or stop.cause not in (StopCause.UNKNOWN, StopCause.NO_STOP_TASK):
+    if stop.run.start_task or stop.cause is not StopCause.UNKNOWN:
         return False
     if history.is_hidden or stop.machine.node not in history.indexes:
         return False
@@ -180,7 +182,7 @@ def _is_start_forgotten(history: TaskHistory, stop: Stop) -> bool:
 def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
     """Whether its node has no task for a stop, but another node may have forgotten one."""
     is_on_record = stop.time > history.find_start_of_record([stop.run.node])
-    return is_on_record and stop.cause is StopCause.UNKNOWN and _is_start_forgotten(history, stop)
+    return is_on_record and _is_start_forgotten(history, stop)
 
 
 def is_undated(history: TaskHistory, stop: Stop) -> bool:

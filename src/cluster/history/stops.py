@@ -133,10 +133,8 @@ def fetch_last_stops(
 
 def find_run_after_rollback(history: TaskHistory, stop: Stop) -> Run | None:
     """Return a possible later run: a rollback to a snapshot with RAM has no start task."""
-    for task in reversed(get_lifetime(history, stop.machine).tasks):
-        if task.start_time < stop.run.end:
-            break
-        if task.type == "qmrollback" and task.succeeded:
+    for task in get_lifetime(history, stop.machine).tasks:
+        if task.type == "qmrollback" and task.succeeded and task.start_time >= stop.run.end:
             return _build_possible_run(history, stop.machine, task.end_time, [stop.machine.node])
     return None
 
@@ -388,6 +386,7 @@ def _fetch_stop_of_unrecorded_run(
         if (
             task.type in TYPES_LEAVING_MACHINE_STOPPED
             and task.succeeded
+            and task.end_time != stop.run.start  # that rollback began the run
             and task.overlaps(window.earliest - RRD_TOLERANCE, window.latest)
             and task not in lifetime.migration_by_step
             and not find_backups_during(history, lifetime, task)

@@ -1,6 +1,7 @@
 """Report the VMs whose last backup could not thaw their file systems, or found them frozen.
 
 This uses only the logs that the call reads anyway, which are mainly those of the latest backups.
+A frozen VM can therefore lose its finding after two more backups that cannot reach its agent.
 """
 
 from collections.abc import Iterator

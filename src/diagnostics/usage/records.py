@@ -177,6 +177,4 @@ def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
         for peak, summary in record.during_peaks.items()
     }
     summary = record.summary.with_maxima(maxima.summary)
-    # If a container is off every night, each average over half a day or more can include zeros.
-    root_disk = maxima.root_disk if summary.step >= DAY / 2 else None
-    return Record(summary, record.steps, during_peaks, root_disk or record.root_disk)
+    return record._replace(summary=summary, during_peaks=during_peaks)

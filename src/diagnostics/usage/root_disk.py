@@ -1,7 +1,9 @@
 """Finds how full a container's root disk was at the start and at the end of a period.
 
 Proxmox records 0 bytes for a stopped container (`vmstatus` in LXC.pm), so an RRD row that includes
-a start or a stop has too low an average. Such rows are skipped.
+a start or a stop has too low an average. Such rows are skipped. That fails if every row has a stop,
+as the weekly rows of Proxmox VE 8 do for a container that is off each night. The rows' maxima are
+no substitute, because one peak would reverse the trend.
 """
 
 from typing import NamedTuple

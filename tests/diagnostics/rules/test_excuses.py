@@ -90,6 +90,18 @@ def test_a_shutdown_does_not_excuse_a_vm_that_a_rollback_has_resumed(ask, days, 
     assert [problem.partition(":")[0] for problem in problems] == levels
 
 
+def test_another_rollback_does_not_hide_that_death(ask):
+    tasks = [add_task_at(-days * DAY, "qmrollback", 100) for days in (12, 1)]
+    shutdown = add_task_at(-13 * DAY, "qmshutdown", 100)
+    assert list_problems_of_vm(ask(*LONG_RUN, shutdown, *tasks, *set_metrics_until(-2 * DAY, 8)))
+
+
+def test_the_rollback_that_resumed_a_vm_did_not_stop_it(ask):
+    rollback = add_task_at(-3 * HOUR - 60, "qmrollback", 100)
+    metrics = set_metrics_until(-3 * HOUR + 1920, 8)
+    assert "no stop task" in list_problems_of_vm(ask(*LONG_RUN, rollback, *metrics))[0]
+
+
 OTHER_TYPES = sorted(
     name
     for name, task_type in TASK_TYPES.items()
@@ -143,6 +155,13 @@ def test_a_shutdown_just_before_that_boot_is_no_request_to_stay_off(ask, hours, 
     shutdown = add_task_at(-hours * HOUR, "qmshutdown", 100)
     problems = list_problems_of_vm(ask(*hang_at_boot(-2 * HOUR), shutdown, *config))
     assert ["wait for" in problem for problem in problems] == [True] * count
+
+
+def test_a_failed_start_after_that_shutdown_is_the_only_finding(ask):
+    shutdown = add_task_at(-3 * HOUR, "qmshutdown", 100)
+    start = add_task_at(0, "qmstart", 100, status="cluster not ready - no quorum?")
+    (problem,) = list_problems_of_vm(ask(*hang_at_boot(-2 * HOUR), shutdown, start))
+    assert problem.startswith("WARNING: Start of VM 100")
 
 
 def test_a_boots_task_excuses_them_for_an_hour(ask):

@@ -6,7 +6,6 @@ from src.diagnostics.usage.root_disk import parse_root_disk
 from tests.support.overrides import set_response
 from tests.support.rrd import UNLIMITED_SPAN, build_minute_rows
 from tests.support.scenarios import NOW
-from tests.support.tasks import DAY
 
 GIB = 1 << 30
 ROWS = [
@@ -24,16 +23,6 @@ def test_a_containers_usage_has_its_first_and_last_root_disk(ask):
     assert usage["root_disk_first"]["used"] == 49 * GIB
     assert usage["root_disk_last"]["used"] == 88 * GIB
     assert usage["root_disk_last"]["measured_at"] == NOW
-
-
-def test_weekly_averages_give_way_to_their_maxima(ask):
-    def set_rows(options, used):
-        times = range(NOW - 70 * DAY, NOW, 7 * DAY)
-        rows = [ROWS[0] | {"time": time, "disk": used * GIB} for time in times]
-        return set_response(f"/nodes/pve1/lxc/200/rrddata?timeframe=year{options}", rows)
-
-    state = set_rows("", 59), set_rows("&cf=MAX", 88)
-    assert "root disk 88%" in ask(*state, tool="list_machines", name="200", since="60d").text
 
 
 def test_a_longer_list_lacks_them(ask):

@@ -93,7 +93,8 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
             subjects = phrases.NODE.findall(named or clause.text) or nodes
             whole = replace(claim, verbs=verbs, subjects=[*dict.fromkeys(subjects)], places=())
             if phrases.BEFORE_OUTAGE.search(clause.text):
-                whole.span = Span(claim.span.start)
+                # A count in such a clause is that of the guests' stops.
+                whole = replace(whole, span=Span(claim.span.start), least=1, most=FOREVER)
             yield from _split_list(case, clause.text, whole)
         if phrases.OR_EARLIER.search(clause.text):
             claim = replace(claim, span=Span(case.history.start, claim.span.end))
