@@ -4,8 +4,10 @@ Known limits:
 
 - A forgotten task excuses nothing, so a machine whose shutdown is forgotten is a problem. So is a
   new clone on a node that has forgotten tasks, except in its first hour if its log names its ID.
-- Beyond the week's RRD data, a stop without a task has no time. If any shutdown failed during the
-  machine's last run, the guest then counts as having obeyed it late.
+- A guest counts as having obeyed a failed shutdown unless its RRD data rules that out. Old rows
+  are too coarse to rule out hours or, in Proxmox VE 8, days.
+- A successful shutdown is not compared with RRD data, which would cost requests on a healthy
+  cluster. It therefore excuses a guest that was started outside Proxmox since, as by lxc-start.
 - A Stop that is sent to a dead VM counts as a request to stay off a day later.
 """
 
@@ -15,12 +17,17 @@ from ...models import Machine
 from ...text.times import DAY, HOUR, MINUTE, WEEK
 from ..history.boots import fetch_boots, probe_booting
 from ..history.clones import fetch_cloned_ids
+from ..history.initiators import Initiator, fetch_initiator
 from ..history.lifetimes import ARRIVAL_TYPES, START_TYPES, STOP_TYPES, get_lifetime
 from ..history.migrated_copies import probe_may_run_elsewhere
 from ..history.running_tasks import fetch_overdue_startall, probe_excused_by_task
-from ..history.runs import find_backups_during
-from ..history.stops import MAX_LATE_SHUTDOWN, SHUTDOWN_TIMEOUT_STATUSES, Stop, StopCause
-from ..tasks.logs import fetch_vzdump_logs
+from ..history.stops import (
+    MAX_LATE_SHUTDOWN,
+    SHUTDOWN_TIMEOUT_STATUSES,
+    Stop,
+    StopCause,
+    list_failures_before,
+)
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -28,6 +35,7 @@ from .config import fetch_onboot_ids
 from .machines import CREATION_LOCKS
 
 REQUESTS_TO_STAY_OFF = (Operation.SHUTDOWN, Operation.STOP, Operation.HA_STOP, Operation.HIBERNATE)
+CERTAIN_CAUSES = (StopCause.BY_TASK, StopCause.IN_BULK, StopCause.WITH_NODE)
 NEW_MACHINE_PERIOD = HOUR  # until then, Proxmox VE 8 may have no row in the day's RRD data
 MAX_REBOOT_PREPARATION = 6 * HOUR  # from shutting the guests down by hand until the node's reboot
 MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of a VM's reboot task until its start task is listed
@@ -55,7 +63,7 @@ def fetch_excuse(history: TaskHistory, machine: Machine, stop: Stop | None = Non
     # A failed start shows that the machine should run. For a day, that task is the finding.
     if not stop or (stop.failed_start and stop.failed_start.end_time <= history.reader.now - DAY):
         return None
-    if _probe_request_to_stay_off(history, stop) and not _probe_stopped_for_reboot(history, stop):
+    if _probe_request_to_stay_off(history, stop):
         return Excuse.REQUEST_TO_STAY_OFF
     if _probe_never_ran(history, stop):
         return Excuse.NEVER_RAN
@@ -73,32 +81,50 @@ def _probe_about_to_start(history: TaskHistory, machine: Machine) -> bool:
 
 
 def _probe_request_to_stay_off(history: TaskHistory, stop: Stop) -> bool:
-    if stop.task:
-        return stop.task.operation in REQUESTS_TO_STAY_OFF
-    if stop.machine.lock == "suspended":
-        return True
-    # If no run is on record, as after an offline migration, the last request may still hold.
-    task = None if stop.is_run_known else _fetch_last_power_task(history, stop.machine)
+    if request := fetch_request_to_stay_off(history, stop):
+        return not _probe_stopped_for_reboot(history, stop, request)
+    return not stop.task and stop.machine.lock == "suspended"
+
+
+def fetch_request_to_stay_off(history: TaskHistory, stop: Stop) -> Task | None:
+    """Return the request that stopped a machine, or a failed one that it may have obeyed late."""
+    if stop.cause in CERTAIN_CAUSES:
+        return stop.task if stop.task and stop.task.operation in REQUESTS_TO_STAY_OFF else None
+    for task in reversed(list_failures_before(history, stop)):
+        if task.operation is Operation.SHUTDOWN and _probe_requested(history, stop.machine, task):
+            return task
+    return None if stop.is_run_known else _fetch_request_without_run(history, stop)
+
+
+def _probe_requested(history: TaskHistory, machine: Machine, task: Task) -> bool:
+    """Whether somebody asked for a task. If a log is unread, only a successful task counts."""
+    initiator = fetch_initiator(history, machine, task)
+    return initiator is Initiator.USER or (initiator is Initiator.UNKNOWN and task.succeeded)
+
+
+def _fetch_request_without_run(history: TaskHistory, stop: Stop) -> Task | None:
+    """If no run is on record, as after an offline migration, the last request may still hold."""
+    task = _fetch_last_power_task(history, stop.machine)
     if not task or task.type not in STOP_TYPES:
-        return False
+        return None
     if stop.window and stop.time:
-        return stop.window.earliest <= task.end_time + MAX_LATE_SHUTDOWN
+        return task if stop.window.earliest <= task.end_time + MAX_LATE_SHUTDOWN else None
     # Before the week's RRD data, only the node's tasks rule out a start.
     record_start = history.find_start_of_record([stop.machine.node])
-    return task.end_time >= min(record_start, history.reader.now - WEEK)
+    return task if task.end_time >= min(record_start, history.reader.now - WEEK) else None
 
 
-def _probe_stopped_for_reboot(history: TaskHistory, stop: Stop) -> bool:
+def _probe_stopped_for_reboot(history: TaskHistory, stop: Stop, request: Task) -> bool:
     """Whether the node stopped a machine, or somebody did just before a boot that now hangs."""
     if stop.cause is StopCause.IN_BULK and stop.node_boot_time:
         return True
-    if not (stop.task and fetch_overdue_startall(history, stop.machine.node)):
+    if not fetch_overdue_startall(history, stop.machine.node):
         return False
     boot = fetch_boots(history, stop.machine.node)[-1]
     if stop.failed_start and stop.failed_start.start_time > boot.time:
         return False  # that task is the finding
     down_since = boot.shutdown.start_time if boot.shutdown else boot.time
-    is_preparation = down_since - MAX_REBOOT_PREPARATION < stop.task.start_time < boot.time
+    is_preparation = down_since - MAX_REBOOT_PREPARATION < request.start_time < boot.time
     return is_preparation and bool(fetch_onboot_ids(history.reader, [stop.machine]))
 
 
@@ -108,11 +134,13 @@ def _fetch_last_power_task(history: TaskHistory, machine: Machine) -> Task | Non
     for task in reversed(lifetime.tasks):
         is_power_task = task.type in (*START_TYPES, *STOP_TYPES, *ARRIVAL_TYPES)
         may_have_worked = task.succeeded or task.status in SHUTDOWN_TIMEOUT_STATUSES
-        if is_power_task and may_have_worked and task not in lifetime.migration_by_step:
-            backups = find_backups_during(history, lifetime, task)
-            logs = fetch_vzdump_logs(history.reader, backups).values()
-            if not any(log.may_have_stopped(machine.vm_id, task.start_time) for log in logs):
-                return task
+        if (
+            is_power_task
+            and may_have_worked
+            and task not in lifetime.migration_by_step
+            and _probe_requested(history, machine, task)
+        ):
+            return task
     return None
 
 

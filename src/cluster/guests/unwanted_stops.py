@@ -19,7 +19,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .config import fetch_onboot_ids
 from .config_search import fetch_configs_in_rounds
-from .excuses import fetch_excuse
+from .excuses import fetch_excuse, fetch_request_to_stay_off
 
 MAX_DATED_STOPS = 30  # each costs two requests or more for RRD data
 ONBOOT_GAP_LABEL = "start at boot of stopped machines"
@@ -94,7 +94,7 @@ def fetch_unwanted_stops(history: TaskHistory, stops: list[Stop]) -> UnwantedSto
     undated = _select_machines_to_date(history, candidates)
     candidates = _fetch_times(history, candidates, undated, ["day", "week"])
     unseen = [
-        s.machine for s in candidates if s.machine in undated and _may_have_old_run(history, s)
+        s.machine for s in candidates if s.machine in undated and _probe_needs_old_data(history, s)
     ]
     candidates = _fetch_times(history, candidates, unseen, ["month", "year"])
 
@@ -118,10 +118,12 @@ def _fetch_awaited_startall(history: TaskHistory, stop: Stop) -> Task | None:
     return task if task and last_start < task.start_time else None
 
 
-def _may_have_old_run(history: TaskHistory, stop: Stop) -> bool:
+def _probe_needs_old_data(history: TaskHistory, stop: Stop) -> bool:
     """Whether a run before the week's RRD data would leave a machine without its excuse."""
     if run := find_run_after_rollback(history, stop):
         return run.start < history.reader.now - WEEK
+    if not stop.time and (request := fetch_request_to_stay_off(history, stop)) and request.failed:
+        return True
     # The start task may have left the cluster with a node.
     is_covered = stop.window and stop.window.covers_start
     return stop.has_no_start and not (stop.may_have_run or is_covered)

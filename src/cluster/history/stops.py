@@ -19,6 +19,7 @@ from ..tasks.task_lists import (
 )
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
+from .initiators import fetch_boot_time_after_step, fetch_initiator
 from .lifetimes import (
     LIVE_ARRIVAL_TYPES,
     MAX_HA_DELAY,
@@ -69,7 +70,7 @@ class Stop(NamedTuple):
     """When and why a run ended. Times are in seconds since 1970, and 0 means unknown.
 
     Attributes:
-        task: The task that stopped the machine, or that tried to.
+        task: The task that `cause` refers to, if there is one.
         node_boot_time: The node's next boot, if that may be related. Infinite if it is offline.
         window: The bounds of `time`, if that is an estimate.
         outdated: The last known stop, if a failed start may have run the container since.
@@ -305,30 +306,30 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
     """Return the stop that the tasks show. Its cause is UNKNOWN if they show none."""
     task = run.stop_task
     time = int(run.end)
-    if not task and (task := _fetch_shutdown_beside_backup(history, machine, run)):
+    if not task and (task := _fetch_final_shutdown(history, machine, run)):
         time = task.start_time
     if not task:
         return Stop(machine, run, StopCause.UNKNOWN)
     for job in history.list_jobs(run.node):
         if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
-            boot = fetch_next_boot(history, run.node, time)
-            boot_time = boot.time if boot and boot.shutdown == job else 0
+            boot_time = fetch_boot_time_after_step(history, task)
             return Stop(machine, run, StopCause.IN_BULK, time, task, boot_time)
     return Stop(machine, run, StopCause.BY_TASK, time, task)
 
 
-def _fetch_shutdown_beside_backup(history: TaskHistory, machine: Machine, run: Run) -> Task | None:
-    """Return a run's last shutdown if it only coincided with a backup, as the log shows."""
+def _fetch_final_shutdown(history: TaskHistory, machine: Machine, run: Run) -> Task | None:
+    """Return the shutdown that ended a run, although the task alone does not show that.
+
+    Either the shutdown failed and its node went down anyway, or it only coincided with a backup.
+    """
     lifetime = get_lifetime(history, machine)
     for task in reversed(lifetime.tasks):
-        is_in_run = task.succeeded and run.start <= task.start_time <= run.end
-        if is_in_run and (backups := find_backups_during(history, lifetime, task)):
-            logs = fetch_vzdump_logs(history.reader, backups).values()
-            may_be_step = any(
-                log.fetch_error or log.may_have_stopped(machine.vm_id, task.start_time)
-                for log in logs
-            )
-            return None if may_be_step else task
+        if task.operation is not Operation.SHUTDOWN or not run.start <= task.start_time <= run.end:
+            continue
+        if task.failed and task.node == run.node and fetch_boot_time_after_step(history, task):
+            return task
+        if task.succeeded and find_backups_during(history, lifetime, task):
+            return None if fetch_initiator(history, machine, task).may_be_backup else task
     return None
 
 
@@ -389,7 +390,7 @@ def _fetch_stop_of_unrecorded_run(
             and task.end_time != stop.run.start  # that rollback began the run
             and task.overlaps(window.earliest - RRD_TOLERANCE, window.latest)
             and task not in lifetime.migration_by_step
-            and not find_backups_during(history, lifetime, task)
+            and not fetch_initiator(history, stop.machine, task).may_be_backup
         ):
             run = stop.run._replace(end=task.start_time, ending=Ending.BY_TASK, stop_task=task)
             return _fetch_stop_by_task(history, stop.machine, run)
@@ -469,11 +470,17 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
             return stop
         if window.is_precise and log.may_have_stopped(stop.machine.vm_id, window.earliest):
             return stop._replace(cause=StopCause.BY_BACKUP, task=task)
-    since = max(stop.run.start, window.earliest - MAX_LATE_SHUTDOWN)
-    failures = [t for t in lifetime.tasks if t.failed and t.overlaps(since, window.latest)]
-    shutdowns = [task for task in failures if task.operation is Operation.SHUTDOWN]
-    stop = stop._replace(cause=StopCause.NO_STOP_TASK, task=shutdowns[-1] if shutdowns else None)
-    return _add_expired_request(stop, window, failures)
+    stop = stop._replace(cause=StopCause.NO_STOP_TASK)
+    return _add_expired_request(stop, window, list_failures_before(history, stop))
+
+
+def list_failures_before(history: TaskHistory, stop: Stop) -> list[Task]:
+    """Return the failed tasks that an estimated stop may have followed within MAX_LATE_SHUTDOWN."""
+    if not stop.window:
+        return []
+    since = max(stop.run.start, stop.window.earliest - MAX_LATE_SHUTDOWN)
+    tasks = get_lifetime(history, stop.machine).tasks
+    return [task for task in tasks if task.failed and task.overlaps(since, stop.window.latest)]
 
 
 def _add_expired_request(stop: Stop, window: StopWindow, failures: list[Task]) -> Stop:

@@ -6,10 +6,16 @@ import pytest
 
 from src.cluster.guests.excuses import REQUESTS_TO_STAY_OFF
 from src.cluster.tasks.task_types import MACHINE_SUBJECT, TASK_TYPES
-from tests.support.events import ROOT, START, add_task_at, forget_tasks_before, set_boot_time
+from tests.support.events import ALICE, ROOT, START, add_task_at, forget_tasks_before, set_boot_time
 from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import list_section
-from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, list_problems_of_vm, set_metrics_until
+from tests.support.stopped_vm import (
+    LONG_RUN,
+    NO_ONBOOT,
+    TIMEOUT,
+    list_problems_of_vm,
+    set_metrics_until,
+)
 from tests.support.tasks import DAY, HOUR
 
 STOPPED = set_machine("qemu/100", status="stopped")
@@ -102,28 +108,32 @@ def test_the_rollback_that_resumed_a_vm_did_not_stop_it(ask):
     assert "no stop task" in list_problems_of_vm(ask(*LONG_RUN, rollback, *metrics))[0]
 
 
-OTHER_TYPES = sorted(
-    name
-    for name, task_type in TASK_TYPES.items()
-    if task_type.subject == MACHINE_SUBJECT and task_type.operation not in REQUESTS_TO_STAY_OFF
+GUEST_TASK_TYPES = sorted(
+    name for name in TASK_TYPES if TASK_TYPES[name].subject == MACHINE_SUBJECT
 )
+FAILURES = ["unexpected status", TIMEOUT, "VM is locked (backup)"]
 
 
 @pytest.mark.parametrize("seed", range(45))
-def test_a_guest_that_ran_after_any_other_tasks_is_named(ask, seed):
+def test_a_guest_that_ran_for_days_after_its_last_task_is_named(ask, seed):
     random = Random(seed)
     machine, other_prefix = random.choice([("qemu/100", "vz"), ("lxc/200", "qm")])
     vm_id = machine[-3:]
-    types = [name for name in OTHER_TYPES if not name.startswith(other_prefix)]
+    types = [name for name in GUEST_TASK_TYPES if not name.startswith(other_prefix)]
+    requests = [name for name in types if TASK_TYPES[name].operation in REQUESTS_TO_STAY_OFF]
     death = -random.choice([2 * HOUR, 3 * DAY, 9 * DAY])
     state = [
         set_machine(machine, status="stopped"),
         *set_metrics_until(death, 8, machine, ("day", "week", "month")),
     ]
-    for task_type in random.choices([*types, "vzdump", "qmfuture"], k=random.randrange(6)):
-        at = death - random.randrange(DAY, 15 * DAY)
-        status = random.choice(["OK", "OK", "unexpected status"])
-        state.append(add_task_at(at, task_type, vm_id, status=status))
+    history = random.choices([*types, "vzdump", "qmfuture"], k=random.randrange(6))
+    for task_type in history + random.choices(requests, k=random.randrange(4)):
+        at = death - random.randrange(2 * DAY, 15 * DAY)
+        status = random.choice(["OK", random.choice(FAILURES)])
+        state.append(add_task_at(at, task_type, vm_id, random.choice([ALICE, ROOT]), status=status))
+        if task_type in requests and status == "OK" and not task_type.startswith("ha"):
+            # The guest was off, and Proxmox records the start that let it run on.
+            state.append(add_task_at(at + 60, f"{task_type[:2]}start", vm_id))
     rotation = forget_tasks_before(-random.randrange(20 * DAY), random.choice(["pve1", "pve2"]))
     for answer in ask(*state), ask(*state, rotation):
         problems = answer.data["attention"]

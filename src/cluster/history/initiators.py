@@ -1,0 +1,48 @@
+"""Whether somebody asked for a guest's shutdown, or a backup or a node ran it as a step.
+
+Such a step is an ordinary shutdown task by root@pam, so only its time tells it from a request.
+"""
+
+from enum import Enum, auto
+
+from ...models import Machine
+from ..tasks.logs import fetch_vzdump_logs
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
+from .boots import fetch_next_boot
+from .lifetimes import get_lifetime
+from .runs import find_backups_during
+
+
+class Initiator(Enum):
+    """On whose behalf a task ran."""
+
+    USER = auto()  # a person or a script
+    NODE = auto()  # its bulk shutdown before a boot
+    BACKUP = auto()  # in stop mode
+    UNKNOWN = auto()  # a backup was running, and its log could not be read
+
+    @property
+    def may_be_backup(self) -> bool:
+        return self in (Initiator.BACKUP, Initiator.UNKNOWN)
+
+
+def fetch_initiator(history: TaskHistory, machine: Machine, task: Task) -> Initiator:
+    """Return on whose behalf a machine's task ran, whether it succeeded or not."""
+    if fetch_boot_time_after_step(history, task):
+        return Initiator.NODE
+    backups = find_backups_during(history, get_lifetime(history, machine), task)
+    logs = fetch_vzdump_logs(history.reader, backups).values()
+    if any(log.was_in_stop_mode(machine.vm_id, task.start_time) for log in logs):
+        return Initiator.BACKUP
+    return Initiator.UNKNOWN if any(log.fetch_error for log in logs) else Initiator.USER
+
+
+def fetch_boot_time_after_step(history: TaskHistory, task: Task) -> float:
+    """Return a node's next boot if a task was a step of the node's shutdown, and otherwise 0."""
+    if not task.is_by_root:
+        return 0
+    boot = fetch_next_boot(history, task.node, task.start_time)
+    if boot and boot.shutdown and boot.shutdown.overlaps(task.start_time, task.start_time):
+        return boot.time
+    return 0

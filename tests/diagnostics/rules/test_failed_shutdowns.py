@@ -1,0 +1,128 @@
+"""Test when a shutdown that failed is a request to stay off."""
+
+import pytest
+
+from tests.support.events import ALICE, ROOT, START, add_task_at, forget_tasks_before, set_boot_time
+from tests.support.stopped_vm import (
+    LONG_RUN,
+    NO_ONBOOT,
+    TIMEOUT,
+    list_problems_of_vm,
+    set_metrics_until,
+)
+from tests.support.tasks import DAY, HOUR, format_log_time
+
+ALL_TIMEFRAMES = ("day", "week", "month", "year")
+LOCKED = "VM is locked (backup)"
+
+
+def go_off(at, version=8):
+    timeframes = ALL_TIMEFRAMES if version == 8 else ("week", "month")  # version 9 has many rows
+    return *LONG_RUN, *set_metrics_until(at, version, timeframes=timeframes)
+
+
+def fail_shutdown(at, user=ALICE, status=TIMEOUT, seconds=60):
+    return add_task_at(at, "qmshutdown", 100, user, status=status, seconds=seconds)
+
+
+def fail_backup(at, mode="stop", seconds=1210):
+    """Add a job that begins ten minutes before `at`, and fails on VM 100 ten minutes after it."""
+    command = "qm shutdown 100 --skiplock --keepActive --timeout 600"
+    error = f"command '{command}' failed: exit code 255"
+    log = [
+        f"INFO: starting new backup job: vzdump --all 1 --storage nas --mode {mode}",
+        "INFO: Starting Backup of VM 101 (qemu)",
+        f"INFO: Backup started at {format_log_time(START + at - 600)}",
+        f"INFO: Backup finished at {format_log_time(START + at)}",
+        "INFO: Starting Backup of VM 100 (qemu)",
+        f"INFO: Backup started at {format_log_time(START + at)}",
+        *(["INFO: stopping virtual guest", f"INFO: {TIMEOUT}"] if mode == "stop" else []),
+        f"ERROR: Backup of VM 100 failed - {error if mode == 'stop' else 'interrupted by signal'}",
+        f"INFO: Failed at {format_log_time(START + at + 605)}",
+    ]
+    yield add_task_at(at - 600, "vzdump", "", ROOT, status="job errors", seconds=seconds, log=log)
+    if mode == "stop":
+        yield fail_shutdown(at + 1, ROOT, seconds=600)
+
+
+def list_levels(answer):
+    problems = list_problems_of_vm(answer)
+    return [problem.partition(":")[0] for problem in problems if "start at boot" in problem]
+
+
+@pytest.mark.parametrize("version", [8, 9])
+@pytest.mark.parametrize("minutes", [5, 50])
+@pytest.mark.parametrize(("off", "level"), [(-2 * DAY, "WARNING"), (-9 * DAY, "NOTICE")])
+def test_the_shutdown_of_a_backup_is_no_request(ask, off, level, minutes, version):
+    backup = fail_backup(off - minutes * 60 - 600)
+    assert list_levels(ask(*go_off(off, version), *backup)) == [level]
+
+
+def test_an_unread_log_does_not_turn_it_into_one(ask):
+    def lose_logs(recorded):
+        for path, response in recorded["before"].items():
+            if path.endswith("/log"):
+                response["status"] = 596
+
+    answer = ask(*go_off(-2 * DAY), *fail_backup(-2 * DAY - 900), lose_logs)
+    assert list_levels(answer) == ["WARNING"]
+
+
+@pytest.mark.parametrize("off", [-2 * DAY, -9 * DAY])
+@pytest.mark.parametrize(
+    ("user", "delay", "mode"),
+    [(ROOT, -300, "stop"), (ROOT, 700, "stop"), (ALICE, 100, "stop"), (ROOT, 100, "snapshot")],
+    ids=["before its section", "after its section", "not by root", "not in stop mode"],
+)
+def test_a_persons_shutdown_during_a_backup_job_is_a_request(ask, user, delay, mode, off):
+    backup = fail_backup(off - 900, mode, seconds=2 * HOUR)
+    assert not list_levels(ask(*go_off(off, 9), *backup, fail_shutdown(off - 900 + delay, user)))
+
+
+ROTATIONS = pytest.mark.parametrize(
+    "rotation", [[], [forget_tasks_before(-50 * DAY)]], ids=["start on record", "start forgotten"]
+)
+
+
+@ROTATIONS
+@pytest.mark.parametrize(("status", "version"), [(TIMEOUT, 8), (LOCKED, 9)])
+def test_a_shutdown_that_a_vm_outlived_for_weeks_excuses_nothing(ask, status, version, rotation):
+    state = *go_off(-9 * DAY, version), fail_shutdown(-40 * DAY, status=status), *rotation
+    assert list_levels(ask(*state)) == ["NOTICE"]
+    assert list_levels(ask(*state, tool="list_machines", name="100")) == ["NOTICE"]
+
+
+@ROTATIONS
+@pytest.mark.parametrize("off", [-9 * DAY, -40 * DAY])
+@pytest.mark.parametrize("status", [TIMEOUT, "VM quit/powerdown failed"])
+def test_a_vm_that_obeyed_late_stays_excused(ask, status, off, rotation):
+    assert not list_levels(ask(*go_off(off), fail_shutdown(off - 3000, status=status), *rotation))
+
+
+def test_without_any_rrd_data_the_vm_may_have_obeyed(ask):
+    assert not list_levels(ask(*LONG_RUN, fail_shutdown(-40 * DAY)))
+
+
+def shut_down_in_bulk(off, status):
+    yield from go_off(off)
+    yield add_task_at(off - 200, "stopall", user=ROOT, seconds=190)
+    yield add_task_at(off - 199, "qmshutdown", 100, ROOT, status=status, seconds=180)
+
+
+@pytest.mark.parametrize(
+    ("off", "changes"),
+    [
+        (-2 * DAY, []),
+        (-2 * DAY, [NO_ONBOOT]),
+        (-2 * DAY, [forget_tasks_before(-50 * DAY)]),
+        (-9 * DAY, []),
+    ],
+)
+def test_a_nodes_shutdown_gives_the_same_finding_if_it_timed_out(ask, off, changes):
+    boot = add_task_at(off + 120, "startall", user=ROOT, uptime=20), set_boot_time(off + 100)
+    (problem,) = list_problems_of_vm(ask(*shut_down_in_bulk(off, "OK"), *boot, *changes))
+    assert list_problems_of_vm(ask(*shut_down_in_bulk(off, TIMEOUT), *boot, *changes)) == [problem]
+
+
+def test_a_bulk_shutdown_without_a_boot_is_a_request(ask):
+    assert not list_problems_of_vm(ask(*shut_down_in_bulk(-2 * DAY, TIMEOUT)))
