@@ -32,6 +32,7 @@ from .lifetimes import (
 from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
 from .running_tasks import probe_excused_by_task
 from .runs import (
+    UPTIME_TOLERANCE,
     Ending,
     Run,
     fetch_runs,
@@ -214,7 +215,17 @@ def fetch_earlier_stops(
     ]
     if len(runs) > MAX_EARLIER_STOPS:  # the line about a node's boot accounts for its machines
         runs = [(machine, run) for machine, run in runs if not _ends_at_boot(history, run)]
-    return _fetch_stops(history, runs, timeframes)
+    stops = _fetch_stops(history, runs, timeframes)
+    return [stop for stop in stops if not _is_within_uptime(stop, history.reader.now)]
+
+
+def _is_within_uptime(stop: Stop, now: float) -> bool:
+    """Whether a machine has been up since before a supposed stop.
+
+    During a backup, the start of a running VM ends with OK (`vm_start` in QemuServer.pm).
+    """
+    uptime = stop.machine.uptime
+    return bool(uptime and (stop.time or stop.run.end) > now - uptime + UPTIME_TOLERANCE)
 
 
 def _ends_at_boot(history: TaskHistory, run: Run) -> bool:

@@ -69,3 +69,15 @@ def test_a_machine_that_tasks_stop_costs_no_request(monkeypatch):
 def test_a_merged_event_gives_its_number(ask):
     text = ask(*restart_at([at - DAY for at in DAILY]), since="6d").text
     assert "Proxmox task (a shutdown from inside, or a crash) 4 times, once a day." in text
+
+
+def test_starts_within_the_present_uptime_follow_no_stop(ask):
+    state = *restart_at(DAILY), set_machine("qemu/100", uptime=NOW - START + 20 * DAY)
+    assert not list_problems_of_vm(ask(*state))
+    assert "without a Proxmox task" not in ask(*state, since="25d").text
+
+
+def test_the_stops_before_that_uptime_still_count(ask):
+    uptime = set_machine("qemu/100", uptime=NOW - START - DAILY[2])
+    (problem,) = list_problems_of_vm(ask(*restart_at(DAILY), uptime))
+    assert "3 times" in problem
