@@ -322,3 +322,22 @@ def names_disk(name: str, disk: DiskRow) -> bool:
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
     return any(names_disk(str(device.get("name")), disk) for device in iter_leaf_devices(tree))
+
+
+def identify_disk(disk: DiskRow) -> str:
+    """Return a key that is equal for the rows of one disk on a node, as with multipath.
+
+    A serial number is no such key, because the bays of a USB enclosure can share one.
+    """
+    return _parse_disk_attribute(disk.get("wwn")) or str(disk.get("devpath"))
+
+
+def find_named_disks(name: str, disks: list[DiskRow]) -> set[str]:
+    """Return the result of `identify_disk` for each of a node's disks that a name may refer to."""
+    return {identify_disk(disk) for disk in disks if names_disk(name, disk)}
+
+
+def is_certain_member(tree: DeviceTree, disk: DiskRow, disks: list[DiskRow]) -> bool:
+    """Like `has_disk`, but a name does not count if it also fits another of the node's `disks`."""
+    names = (str(device.get("name")) for device in iter_leaf_devices(tree))
+    return any(find_named_disks(name, disks) == {identify_disk(disk)} for name in names)

@@ -305,6 +305,8 @@ def _parse_device(resource: _Resource) -> Device | None:
         return Device(DeviceKind.CD_DRIVE)
     if parse_bool(resource.properties.get("shared")):  # a shared path exists on all nodes
         return None
+    if resource.properties.get("media") == "cdrom":
+        return Device(DeviceKind.CD_DRIVE, name)
     is_directory = resource.prefix == "mp" and not name.startswith("/dev/")
     kind = DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK
     return Device(kind, name, serial=resource.properties.get("serial", ""))

@@ -1,6 +1,7 @@
 """Which guests have a physical disk of their node, or a partition of it.
 
-A disk is recognised by its device path or its ID, but not by a UUID, a label or a bus path.
+A guest has a disk if its configuration has a device path or an ID that fits only that disk. It may
+have the disk if the name fits other disks too, or if it is an UNTRACEABLE_PATH that fits none.
 """
 
 import re
@@ -8,11 +9,16 @@ from typing import NamedTuple
 
 from ...models import Machine
 from ...transport.reader import ClusterReader
-from ..disks.disks import DiskRow, has_disk_id, names_disk
+from ..disks.disks import DiskRow, find_named_disks, identify_disk
 from .config import Device, DeviceKind, GuestConfig, fetch_machines_with_configs
 
 DISK_PATH = re.compile(r"/dev/(disk/|sd|nvme)")
 PARTITION_PATH = re.compile(r".*-part\d+|/dev/([a-z]+|\w+\dp)\d+")
+# These can lead to a local disk without having its serial number. udev names a usb- link after the
+# enclosure, whereas Proxmox may report the serial number of the disk inside.
+UNTRACEABLE_PATH = re.compile(
+    r"/dev/disk/(by-id/usb-|by-(part)?(uuid|label)/|by-path/(?!.*\b(iscsi|fc)-)).+"
+)
 
 
 class DiskUsers(NamedTuple):
@@ -20,6 +26,7 @@ class DiskUsers(NamedTuple):
 
     machines: list[Machine]
     devices: list[Device]
+    possible_machines: list[Machine]  # those that may have it, if no guest is known to
     is_complete: bool  # the configurations of all guests were read
 
     @property
@@ -36,17 +43,34 @@ class DiskUsers(NamedTuple):
         return any(d.kind is DeviceKind.DISK and not _is_partition(d) for d in self.devices)
 
 
-def fetch_disk_users(reader: ClusterReader, disk: DiskRow, machines: list[Machine]) -> DiskUsers:
+def fetch_disk_users(
+    reader: ClusterReader, disk: DiskRow, node_disks: list[DiskRow], machines: list[Machine]
+) -> DiskUsers:
     """Search the configurations of `machines`, which must be on the disk's node."""
     configs = fetch_machines_with_configs(reader, machines)
+    key = identify_disk(disk)
     users = {}
+    possible_users = {}
     devices = []
     for machine, config in configs:
         for device in list_disk_devices(config):
-            if names_disk(device.name, disk) or has_disk_id(device.serial, disk):
+            matches = _find_matching_disks(device, node_disks)
+            if matches == {key}:
                 users[machine.vm_id] = machine
                 devices.append(device)
-    return DiskUsers(list(users.values()), devices, is_complete=len(configs) == len(machines))
+            elif key in matches or (not matches and UNTRACEABLE_PATH.match(device.name)):
+                possible_users[machine.vm_id] = machine
+    return DiskUsers(
+        list(users.values()),
+        devices,
+        possible_machines=[] if users else list(possible_users.values()),
+        is_complete=len(configs) == len(machines),
+    )
+
+
+def _find_matching_disks(device: Device, node_disks: list[DiskRow]) -> set[str]:
+    """The option `serial` is free text, so it counts only if the path fits no disk."""
+    return find_named_disks(device.name, node_disks) or find_named_disks(device.serial, node_disks)
 
 
 def list_disk_devices(config: GuestConfig) -> list[Device]:
@@ -54,7 +78,8 @@ def list_disk_devices(config: GuestConfig) -> list[Device]:
     return [
         device
         for device in config.devices
-        if device.kind is DeviceKind.DISK or DISK_PATH.match(device.name)
+        if device.kind is DeviceKind.DISK
+        or (device.kind is DeviceKind.DEVICE_FILE and DISK_PATH.match(device.name))
     ]
 
 

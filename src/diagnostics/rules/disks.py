@@ -18,6 +18,7 @@ from ...cluster.disks.disks import (
     fetch_disk_groups,
     get_smart_problems,
     has_disk,
+    is_certain_member,
     is_failing,
     parse_disk,
     predicts_own_failure,
@@ -74,6 +75,11 @@ PASSED_THROUGH_DISK_ADVICE = (
     "Back up its data. Before you replace the disk, check inside the guest whether a pool or RAID "
     "array depends on it."
 )
+POSSIBLY_PASSED_THROUGH_DISK_ADVICE = (
+    "Back up its data. Before you replace the disk, run ls -l /dev/disk/* on the node to see "
+    "whether a path in the guest's configuration leads to it. If so, check inside the guest "
+    "whether a pool or RAID array depends on it."
+)
 UNKNOWN_USE_ADVICE = "Before you replace it, check that it is not passed through to a guest."
 POSSIBLE_BOOT_DISK_ADVICE = (
     "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
@@ -102,17 +108,49 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
-        machines = [m for m in context.fetch_all_machines() if m.node == disk.node]
-        users = fetch_disk_users(reader, row, machines)
+        node_disks = [other for node, other in rows if node == disk.node]
+        users = _fetch_users(context, disk.node, row, node_disks)
         if _describe_ceph_role(row):
             finding = _check_ceph_disk(context, disk, row, users)
         elif users.machines and not _probe_used_by_node(reader, disk.node, row, users):
             finding = _check_disk_of_guests(reader, disk, row, users)
-        elif not users.machines and _probe_outside_pools(reader, disk.node, row, rows):
-            finding = _check_disk_outside_pools(disk, row)
+        elif not users.machines and _probe_outside_pools(reader, disk.node, row, node_disks):
+            finding = _check_disk_outside_pools(disk, row, users)
         else:
             finding = _build_disk_finding(context, disk, row, users)
-        yield finding._replace(machines=users.machines)
+        yield finding._replace(machines=users.machines + users.possible_machines)
+
+
+def _fetch_users(
+    context: RuleContext, node: str, row: DiskRow, node_disks: list[DiskRow]
+) -> DiskUsers:
+    """Return a disk's guests. A disk that is known to be the node's own has no possible ones."""
+    machines = [machine for machine in context.fetch_all_machines() if machine.node == node]
+    users = fetch_disk_users(context.reader, row, node_disks, machines)
+    if users.possible_machines and _probe_own_disk(context.reader, node, row, node_disks):
+        return users._replace(possible_machines=[])
+    return users
+
+
+def _probe_own_disk(
+    reader: ClusterReader, node: str, row: DiskRow, node_disks: list[DiskRow]
+) -> bool:
+    if parse_bool(row.get("mounted")) or _describe_ceph_role(row):
+        return True
+    return any(
+        is_certain_member(group.tree, row, node_disks)
+        and _probe_own_group(reader, node, row, group)
+        for group in fetch_disk_groups(reader, node, row)
+    )
+
+
+def _probe_own_group(reader: ClusterReader, node: str, row: DiskRow, group: DiskGroup) -> bool:
+    """A node also lists the volume groups that a guest has created on its disk."""
+    return (
+        group.kind == ZFS_POOL
+        or probe_boots_from(reader, node, row, group)
+        or bool(fetch_storages_in_pool(reader, node, group.name))
+    )
 
 
 def _check_ceph_disk(context: RuleContext, disk: Disk, row: DiskRow, users: DiskUsers) -> Finding:
@@ -142,13 +180,7 @@ def _probe_used_by_node(reader: ClusterReader, node: str, row: DiskRow, users: D
     groups = fetch_disk_groups(reader, node, row)
     if not users.has_whole_disk:
         return bool(groups)
-    # A node also lists the volume groups that a guest has created on its disk.
-    return any(
-        group.kind == ZFS_POOL
-        or probe_boots_from(reader, node, row, group)
-        or fetch_storages_in_pool(reader, node, group.name)
-        for group in groups
-    )
+    return any(_probe_own_group(reader, node, row, group) for group in groups)
 
 
 def _check_disk_of_guests(
@@ -166,6 +198,8 @@ def _check_disk_of_guests(
 
 
 def _describe_passthrough(users: DiskUsers) -> str:
+    if users.possible_machines:
+        return f"It may be passed through to {format_names_or_count(users.possible_machines)}."
     if not users.machines:
         return ""
     subject = "A partition of it" if users.has_only_partitions else "It"
@@ -173,7 +207,7 @@ def _describe_passthrough(users: DiskUsers) -> str:
 
 
 def _probe_outside_pools(
-    reader: ClusterReader, node: str, row: DiskRow, rows: list[tuple[str, DiskRow]]
+    reader: ClusterReader, node: str, row: DiskRow, node_disks: list[DiskRow]
 ) -> bool:
     """A disk keeps its partitions after zpool replace, so Proxmox still calls it used by ZFS.
 
@@ -181,14 +215,21 @@ def _probe_outside_pools(
     """
     if row.get("used") != "ZFS" or fetch_disk_groups(reader, node, row):
         return False
-    return probe_all_pool_disks_known(reader, node, [disk for name, disk in rows if name == node])
+    return probe_all_pool_disks_known(reader, node, node_disks)
 
 
-def _check_disk_outside_pools(disk: Disk, row: DiskRow) -> Finding:
+def _check_disk_outside_pools(disk: Disk, row: DiskRow, users: DiskUsers) -> Finding:
     """Report a ZFS disk that may be left over from a replacement."""
-    use = f"It has ZFS partitions, but is in no imported pool of {disk.node}."
-    advice = _advise_on_heat(disk, row) or FORMER_POOL_DISK_ADVICE
-    return Finding(Severity.WARNING, f"Disk {_describe_disk_problems(disk)}. {use} {advice}")
+    may_have_guest = bool(users.possible_machines)
+    advice = POSSIBLY_PASSED_THROUGH_DISK_ADVICE if may_have_guest else FORMER_POOL_DISK_ADVICE
+    text = join_present(
+        f"Disk {_describe_disk_problems(disk)}.",
+        f"It has ZFS partitions, but is in no imported pool of {disk.node}.",
+        _describe_passthrough(users),
+        _advise_on_heat(disk, row) or advice,
+        separator=" ",
+    )
+    return Finding(_choose_severity(disk, row, is_used=may_have_guest), text)
 
 
 def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:
@@ -227,24 +268,27 @@ def _build_disk_finding(
             storages = [*storages, *other_storages]
     if group is None and probe_possible_boot_disk(reader, node, row):
         advice = POSSIBLE_BOOT_DISK_ADVICE
+    elif users.possible_machines:
+        advice = POSSIBLY_PASSED_THROUGH_DISK_ADVICE
     elif boot_pool:
         advice = "Back up its data, then replace the disk."
     elif contents:
         advice = "Back up its data, then replace it."
     else:
         advice = "Replace it." if users.is_complete else UNKNOWN_USE_ADVICE
+    may_be_used = bool(contents or users.possible_machines)
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
         _describe_passthrough(users),
         contents and f"{'The disk is also' if users.machines else 'It is'} used for {contents}.",
-        not contents and users.is_complete and "It is unused.",
+        not may_be_used and users.is_complete and "It is unused.",
         boot_group and f"Node {node} boots from this {'pool' if boot_pool else 'disk'}.",
         *other_uses,
         _advise_on_heat(disk, row) or _advise_on_zfs_disk(groups, row, boot_pool) or advice,
         separator=" ",
     )
     suspects = fetch_untraced_storages(reader, node) if contents else ()
-    severity = _choose_severity(disk, row, is_used=bool(contents))
+    severity = _choose_severity(disk, row, is_used=may_be_used)
     return Finding(severity, text, storages=storages, suspects=suspects)
 
 

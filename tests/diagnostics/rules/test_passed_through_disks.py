@@ -82,6 +82,104 @@ def test_a_containers_device_file_does_not_clear_the_nodes_storages(ask):
     assert "used for ext4. Back up its data, then replace it." in problem
 
 
+USB_ID = "/dev/disk/by-id/usb-WD_Elements_25A3_4341304D30303031-0:0"
+FIRST_BAY = "/dev/disk/by-id/usb-Example_NAS1-0:0"
+DOUBT = "It may be passed through to VM 100 (web)."
+
+
+def set_pool(device):
+    yield set_response("/nodes/pve1/disks/zfs", [{"name": "tank", "health": "ONLINE"}])
+    tree = {"children": [{"name": device, "leaf": 1, "state": "ONLINE"}]}
+    yield set_response("/nodes/pve1/disks/zfs/tank", tree)
+
+
+def find_disk_problem(answer):
+    (problem,) = (line for line in list_section(answer, "Problems") if ": Disk " in line)
+    return problem
+
+
+@pytest.mark.parametrize(
+    ("path", "used"),
+    [
+        (USB_ID, None),
+        (USB_ID, "ZFS"),
+        (USB_ID, "LVM"),
+        ("/dev/disk/by-uuid/0A1B-2C3D", "ext4"),
+        ("/dev/disk/by-partlabel/media", "ext4"),
+        ("/dev/disk/by-path/pci-0000:00:17.0-ata-2", None),
+    ],
+)
+def test_a_disk_that_cannot_be_traced_may_be_the_failing_one(ask, path, used):
+    guests_group = [set_volume_group("nas", "/dev/sdb1")] if used == "LVM" else []
+    state = fail_disk(used=used), pass_through(path), *set_pool("/dev/sda1"), *guests_group
+    problem = find_disk_problem(ask(*state, **NAS))
+    assert problem.startswith("CRITICAL")
+    assert DOUBT in problem
+    assert "unused" not in problem
+    assert problem in ask(*state).data["attention"]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/dev/zvol/tank/data",
+        "/dev/mapper/data",
+        "/dev/disk/by-id/dm-name-data",
+        "/dev/disk/by-id/ata-Example_ABSENT",
+        "/dev/disk/by-path/ip-192.0.2.9:3260-iscsi-iqn.2005-10.org.example:data-lun-0",
+        f"{USB_ID},media=cdrom",
+    ],
+)
+def test_other_devices_raise_no_doubt(ask, path):
+    (problem,) = ask(fail_disk(used=None), pass_through(path)).data["attention"]
+    assert problem.endswith("It is unused. Replace it.")
+
+
+KNOWN_USES = {
+    "mounted": [fail_disk(mounted=1)],
+    "Ceph": [fail_disk(used="LVM", osdid=3)],
+    "pool": [fail_disk(used="ZFS"), *set_pool("/dev/sdb1")],
+    "volume group": [fail_disk(used="BIOS boot"), set_volume_group("pve", "/dev/sdb3")],
+    "another guest": [
+        fail_disk(),
+        set_response(NAS_CONFIG.replace("100", "112"), {"scsi1": BY_ID}),
+    ],
+}
+
+
+@pytest.mark.parametrize("use", KNOWN_USES)
+def test_there_is_no_doubt_about_a_disk_whose_user_is_known(ask, use):
+    assert "VM 100" not in find_disk_problem(ask(*KNOWN_USES[use], pass_through(USB_ID)))
+
+
+def fail_second_bay(**changes):
+    first = build_ssd_row("/dev/sdb", "NAS1", used="ext4", wwn="unknown") | changes
+    return set_disk_list(first, first | {"devpath": "/dev/sdc", "health": "FAILED!"})
+
+
+def test_two_bays_with_one_serial_leave_the_vm_and_the_storages_in_doubt(ask):
+    state = fail_second_bay(), pass_through(FIRST_BAY)
+    assert DOUBT in find_disk_problem(ask(*state, **NAS))
+    assert 'This may concern storage "local"' in find_disk_problem(ask(*state, **OTHER_VM))
+
+
+def test_a_pool_that_names_a_bay_by_that_serial_does_not_end_the_doubt(ask):
+    pool = set_pool(FIRST_BAY.replace("0:0", "0:1-part1"))
+    assert DOUBT in ask(fail_second_bay(used="ZFS"), pass_through(FIRST_BAY), *pool, **NAS).text
+
+
+def test_that_serial_raises_no_doubt_about_a_third_disk(ask):
+    bays = [build_ssd_row(path, "NAS1") for path in ("/dev/sdb", "/dev/sdc")]
+    disks = set_disk_list(*bays, build_ssd_row("/dev/sdd", "OTHER", health="FAILED!"))
+    assert "VM 100" not in find_disk_problem(ask(disks, pass_through(FIRST_BAY)))
+
+
+@pytest.mark.parametrize("path", [BY_ID, "/dev/sdb"])
+def test_rows_with_one_wwn_are_one_disk(ask, path):
+    answer = ask(fail_second_bay(wwn="0x5000c500a1b2c3d4"), pass_through(path))
+    assert "It is passed through to VM 100" in find_disk_problem(answer)
+
+
 def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch):
     def collect_configs(disks):
         _, replay = run_scenario(infrastructure_scenario("", disks), monkeypatch)
