@@ -278,6 +278,11 @@ def job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
     return parse_bool(job.get("all")) and machine.vm_id not in _parse_vm_ids(job.get("exclude"))
 
 
+def job_lists_machine(job: BackupJobRow, machine: Machine) -> bool:
+    """Whether a backup job selects a machine by its ID, whichever node the job is restricted to."""
+    return not job.get("pool") and machine.vm_id in _parse_vm_ids(job.get("vmid"))
+
+
 def _parse_vm_ids(text: object) -> set[int]:
     return set(map(int, re.findall(r"\d+", str(text or ""))))
 

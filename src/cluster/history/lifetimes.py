@@ -241,6 +241,15 @@ def was_on_node_at(
     return is_on_node and existed_at(history, machine, time, seen_at)
 
 
+def has_left_node_since(history: TaskHistory, machine: Machine, node: str, time: float) -> bool:
+    """Whether a machine that is on another node now is known to have left `node` after `time`."""
+    migrations = (t for t in get_lifetime(history, machine).tasks if t.type in MIGRATION_TYPES)
+    if any(task.node == node and task.overlaps(time, math.inf) for task in migrations):
+        return True
+    # Only HA moves a machine without a migration.
+    return machine.managed and find_node_at(history, machine, time) == node
+
+
 def existed_at(history: TaskHistory, machine: Machine, time: float, seen_at: float = 0) -> bool:
     """Whether a machine existed at `time`.
 

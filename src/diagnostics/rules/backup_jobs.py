@@ -1,24 +1,22 @@
-"""Report backup jobs that cannot run, and the machines and disks that no job covers."""
+"""Report backup jobs that cannot run, and the disks that they exclude."""
 
 from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
-from ...cluster.backups.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
+from ...cluster.backups.backups import BackupJob
 from ...cluster.guests.config import fetch_optional_configs, parse_disk_size
 from ...cluster.storage.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated, pluralize
-from ...text.names import join_machine_names
+from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from .backup_coverage import check_backup_coverage
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
-
-NO_JOB = "Proxmox has no enabled backup job. Backups by other software cannot be seen here."
 
 
 class VolumeTree(TypedDict, total=False):
@@ -48,17 +46,15 @@ def check_backup_jobs(
     machines: list[Machine],
     outcomes: list[BackupOutcome],
 ) -> Iterator[Finding]:
-    enabled_jobs = [job for job in jobs if job.enabled]
+    relevant_jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
+    enabled_jobs = [job for job in relevant_jobs if job.enabled]
     yield from _check_job_storages(context.reader, enabled_jobs, outcomes)
-    if disabled := [job.name for job in jobs if not job.enabled]:
+    if disabled := [job.name for job in relevant_jobs if not job.enabled]:
         noun = inflect(disabled, "job", "jobs")
         verb = inflect(disabled, "is", "are")
         text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
         yield Finding(Severity.NOTICE, text)
-    if machines and probe_no_enabled_job(context.reader):
-        yield Finding(Severity.NOTICE, NO_JOB)
-    elif not context.reader.fetch_error(BACKUP_JOBS):
-        yield from _check_machines_without_job(enabled_jobs, machines)
+    yield from check_backup_coverage(context.fetch_history(), jobs, machines)
     yield from _check_job_contents(context, enabled_jobs)
 
 
@@ -88,18 +84,6 @@ def _check_job_storages(
         else:
             text = f"cannot run while {name} is disabled. Enable it in Datacenter > Storage."
         yield Finding(severity, f"Backup job {job.name} {text}")
-
-
-def _check_machines_without_job(
-    jobs: list[BackupJob], machines: list[Machine]
-) -> Iterator[Finding]:
-    """Report the machines that none of the given backup jobs includes."""
-    covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
-    if uncovered := [machine for machine in machines if machine.vm_id not in covered_ids]:
-        names = join_machine_names(uncovered)
-        count = pluralize(len(uncovered), "machine")
-        text = f"{count} {inflect(uncovered, 'is', 'are')} not in any enabled backup job: {names}."
-        yield Finding(Severity.NOTICE, text)
 
 
 def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:

@@ -48,17 +48,21 @@ IO_ERROR_ADVICE = (
     "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
     "log (journalctl -k)."
 )
-# In suspend mode, rsync first copies a container to this directory (VZDump.pm, VZDump/LXC.pm).
-TMPDIR_WRITE_ERROR = re.compile(r"""write failed on ["'][^"']*/vzdumptmp\d+_\d+/""")
+# In suspend mode, rsync copies a container to the temporary directory, and tar always opens it as
+# the container's root user. Without tmpdir, it is a .tmp folder on a POSIX storage, such as NFS
+# (VZDump.pm). A write that fails there is a fault of that storage, which tmpdir does not fix.
+TMPDIR_ERROR = re.compile(
+    r"""write failed on ["'][^"']*/vzdumptmp\d+_\d+/"""
+    r"|/(vzdumptmp\d+_\d+/?|vzdump-lxc-[\d_-]+\.tmp): Cannot open"
+)
 TMPDIR_EXPLANATION = (
-    "The write failed in vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets."
+    "The error is about vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets."
 )
 
 
 def check_backups(context: RuleContext) -> Iterator[Finding]:
     machines = [machine for machine in context.fetch_machines() if not machine.template]
     jobs = fetch_backup_jobs(context.reader, machines)
-    jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     due = find_due_backups(jobs)
     history = context.fetch_history()
     logs = fetch_backup_logs(history, context.fetch_machines(), due)
@@ -145,7 +149,7 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}."
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
-    if TMPDIR_WRITE_ERROR.search(first.last.error):
+    if TMPDIR_ERROR.search(first.last.error):
         return f"{text} {TMPDIR_EXPLANATION}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
 

@@ -64,6 +64,24 @@ def test_a_command_line_with_the_temporary_directory_does_not(ask):
     assert "tmpdir" not in warning
 
 
+NFS_TMPDIR = "/mnt/pve/nas/dump/vzdump-lxc-200-2026_12_17-03_47_00.tmp"
+
+
+@pytest.mark.parametrize(
+    ("path", "is_tmpdir"),
+    [(NFS_TMPDIR, True), ("/mnt/scratch/vzdumptmp7_200/", True), ("./srv/upload.tmp", False)],
+)
+def test_tar_points_to_tmpdir_only_if_it_cannot_open_that_directory(ask, path, is_tmpdir):
+    log = (
+        f"INFO: tar: {path}: Cannot open: Permission denied\n"
+        "INFO: tar: Error is not recoverable: exiting now\n"
+        f"command 'tar cpf - '--directory={NFS_TMPDIR}' .' failed: exit code 2"
+    )
+    (warning,) = ask(add_backup_task(NOW - HOUR, 200, _200=log)).data["attention"]
+    assert f"{path}: Cannot open" in warning
+    assert ("which tmpdir in /etc/vzdump.conf sets" in warning) is is_tmpdir
+
+
 def test_failures_that_differ_only_in_the_temporary_file_are_one_event(ask):
     nights = *map(fail_rsync, range(19)), fail_rsync(19, "Input/output error (5)")
     events = ask(*nights, tool="list_machines", name="200").data["timeline"]

@@ -1,0 +1,73 @@
+"""Test the finding on a guest that has left the node to which its backup job is restricted."""
+
+import pytest
+
+from tests.support.events import ROOT, add_task_at
+from tests.support.overrides import set_machine, set_resource, set_row
+from tests.support.scenarios import NOW
+from tests.support.stopped_vm import list_problems_of_vm
+from tests.support.tasks import DAY, HOUR, add_backup_job
+
+MOVED = (
+    set_row("/cluster/backup", "id", "backup-nightly", exclude="100,112"),
+    set_machine("qemu/100", node="pve2"),
+)
+SKIPPED = (
+    "No enabled backup job covers VM 100 (web) on pve2. Backup job first lists it, but is "
+    "restricted to node pve1. In Datacenter > Backup, add it to a job that runs on pve2."
+)
+
+
+def add_job(due=NOW - 2 * HOUR, **options):
+    return add_backup_job(due, **{"id": "first", "node": "pve1", "vmid": "100,101"} | options)
+
+
+def migrate(at):
+    return add_task_at(at, "qmigrate", 100)
+
+
+@pytest.mark.parametrize(
+    ("events", "level"),
+    [([migrate(-9 * DAY)], "WARNING"), ([], "WARNING"), ([migrate(0)], "NOTICE")],
+    ids=["days ago", "at an unknown time", "since the last run"],
+)
+def test_a_guest_that_its_job_skips_has_its_own_finding(ask, events, level):
+    state = *MOVED, add_job(), *events
+    assert ask(*state).data["attention"] == [
+        f"{level}: {SKIPPED}",
+        "NOTICE: 1 machine is not in any enabled backup job: VM 112 (agentok).",
+    ]
+    lookup = ask(*state, tool="list_machines", name="100")
+    assert list_problems_of_vm(lookup) == [f"{level}: {SKIPPED}"]
+
+
+def test_an_evacuation_is_still_known_once_the_node_is_off(ask):
+    offline = set_row("/nodes", "node", "pve1", status="offline")
+    assert f"NOTICE: {SKIPPED}" in ask(*MOVED, add_job(), migrate(0), offline).data["attention"]
+
+
+def test_a_recovery_by_ha_counts_like_a_migration(ask):
+    starts = add_task_at(-DAY, "qmstart", 100), add_task_at(0, "qmstart", 100, ROOT, node="pve2")
+    answer = ask(*MOVED, add_job(), set_resource("qemu/100", hastate="started"), *starts)
+    assert f"NOTICE: {SKIPPED}" in answer.data["attention"]
+
+
+def test_a_weekly_job_does_not_excuse_the_missed_runs_of_a_daily_one(ask):
+    weekly = add_job(NOW - 5 * DAY, every=7 * DAY, id="weekly", schedule="sat")
+    (problem,) = list_problems_of_vm(ask(*MOVED, add_job(), weekly, migrate(-3 * DAY)))
+    assert problem.startswith("WARNING")
+    assert "Backup job weekly lists it" in problem
+
+
+@pytest.mark.parametrize(
+    "options", [{"vmid": "", "all": 1}, {"vmid": "", "pool": "lab"}, {"enabled": 0}]
+)
+def test_other_jobs_leave_the_plain_notice(ask, options):
+    pool = set_resource("qemu/100", pool="lab")
+    (problem,) = list_problems_of_vm(ask(*MOVED, pool, add_job(**options), migrate(-9 * DAY)))
+    assert problem.startswith("NOTICE")
+    assert "not in any enabled backup job" in problem
+
+
+def test_a_job_on_the_present_node_ends_the_finding(ask):
+    assert not list_problems_of_vm(ask(*MOVED, add_job(), add_job(id="second", node="pve2")))
