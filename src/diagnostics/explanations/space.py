@@ -55,7 +55,9 @@ THIN_POOL_ADVICE = (
 TRIM_ADVICE = (
     "You can also run pct fstrim for each container on this storage, to release unused blocks."
 )
-READ_ONLY_CONTAINER_ADVICE = "Afterwards, reboot its containers, which can stay read-only."
+READ_ONLY_CONTAINER_ADVICE = (
+    "If containers use this storage, reboot them afterwards, because they can stay read-only."
+)
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,
     "": "Run du -xh -d 3 / on {node} to see what uses the space.",
