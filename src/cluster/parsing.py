@@ -35,6 +35,8 @@ class GuestStatus(ResourceRow, total=False):
     cpus: Number
     qmpstatus: str
     ha: dict[str, Flag]
+    balloon: Number  # the bytes that ballooning has left a VM
+    freemem: Number  # only if the guest reports it; `mem` is then the guest's total minus this
 
 
 class StorageRow(TypedDict, total=False):
@@ -199,6 +201,21 @@ def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, 
     size = parse_size(row.get("maxmem")) or 0
     min_difference = max(MIN_MEMORY_DIFFERENCE_RATIO * size, MIN_MEMORY_DIFFERENCE)
     return used, on_node if on_node - used >= min_difference else None
+
+
+def parse_ballooned_memory_used(status: GuestStatus, vm: Machine, size: int) -> int | None:
+    """Return what a ballooned VM uses of its current `size`, or None if that is unknown.
+
+    Linux subtracts the balloon from its total memory, but Windows counts it as used memory.
+    """
+    free = parse_int(status.get("freemem"))
+    used = vm.memory_used
+    if free is None and not vm.memory_on_node:
+        return None  # the only figure may be that of the process
+    if free is not None and (parse_int(status.get("mem")) or 0) + free > size:
+        used = size - free
+    # The guest's report can be older than the balloon's size.
+    return used if used is not None and 0 <= used <= size else None
 
 
 def _parse_ha_state(row: GuestStatus, resource: ResourceRow) -> Flag | None:

@@ -19,7 +19,9 @@ class MachineFields(TypedDict, total=False):
     """The fields of Machine that details can set. A test compares them with Machine."""
 
     status: str
+    memory_used: int | None
     memory_total: int | None
+    ballooned: bool
     disk_used: int | None
     disk_total: int | None
     fullest_disk: FileSystem | None

@@ -168,6 +168,8 @@ def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
         return ""
     if machine.status == "stopped":
         return format_bytes(total)
+    if machine.ballooned and used is None and on_node:
+        return f"{_format_used_of_total(total, used)} ({format_bytes(on_node)} {ON_NODE})"
     # Proxmox VE 8 does not say which figure it reports, but only the process can exceed the size.
     if (process := used or on_node) and (used is None or used > total):
         return f"{format_bytes(total)} configured, its process uses {format_bytes(process)}"
