@@ -56,7 +56,7 @@ TRIM_ADVICE = (
     "You can also run pct fstrim for each container on this storage, to release unused blocks."
 )
 READ_ONLY_CONTAINER_ADVICE = (
-    "If containers use this storage, reboot them afterwards, because they can stay read-only."
+    "If containers use the pool, reboot them afterwards, because they can stay read-only."
 )
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,

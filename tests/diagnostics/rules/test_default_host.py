@@ -451,7 +451,7 @@ def test_machines_may_not_start_after_a_reboot_with_a_full_root_disk(replay, use
 @pytest.mark.parametrize("percent", [95, 100])
 def test_containers_need_a_reboot_only_after_their_thin_pool_has_run_out(list_problems, percent):
     (problem,) = list_problems("healthy", set_storage("local-lvm", used=percent, total=100))
-    assert ("If containers use this storage, reboot them" in problem) is (percent == 100)
+    assert ("If containers use the pool, reboot them" in problem) is (percent == 100)
     assert ("pct fstrim" in problem) is (percent == 95)
 
 
