@@ -9,8 +9,9 @@ from ...models import Machine
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
+from ..tasks.vzdump_log import BackupLog
 from .boots import fetch_next_boot
-from .lifetimes import get_lifetime
+from .lifetimes import Lifetime, get_lifetime
 from .runs import find_backups_during
 
 
@@ -31,11 +32,29 @@ def fetch_initiator(history: TaskHistory, machine: Machine, task: Task) -> Initi
     """Return on whose behalf a machine's task ran, whether it succeeded or not."""
     if fetch_boot_time_after_step(history, task):
         return Initiator.NODE
-    backups = find_backups_during(history, get_lifetime(history, machine), task)
+    lifetime = get_lifetime(history, machine)
+    backups = find_backups_during(history, lifetime, task)
     logs = fetch_vzdump_logs(history.reader, backups).values()
-    if any(log.was_in_stop_mode(machine.vm_id, task.start_time) for log in logs):
+    if any(_is_backup_step(task, lifetime, log) for log in logs):
         return Initiator.BACKUP
     return Initiator.UNKNOWN if any(log.fetch_error for log in logs) else Initiator.USER
+
+
+def _is_backup_step(shutdown: Task, lifetime: Lifetime, log: BackupLog) -> bool:
+    """Whether root's shutdown began within a section of the log that shut the machine down."""
+    if lifetime.vm_id not in log.stopped_ids:
+        return False
+    section = log.results.get(lifetime.vm_id)
+    if not section:  # it has not ended yet
+        return True
+    steps = [
+        task
+        for task in lifetime.tasks
+        if task.type == shutdown.type and task.is_by_root
+        if section.start_time <= task.start_time <= section.end_time
+    ]
+    # A section without its step has wrong times, as after a long hook or a wait for the lock.
+    return shutdown in steps or not steps
 
 
 def fetch_boot_time_after_step(history: TaskHistory, task: Task) -> float:

@@ -112,12 +112,6 @@ class BackupLog(NamedTuple):
         was_over = result and not result.error and result.end_time < since
         return vm_id in self.stopped_ids and not was_over
 
-    def was_in_stop_mode(self, vm_id: int, time: float) -> bool:
-        """Whether a time lies in a machine's own section, and that section shut it down."""
-        result = self.results.get(vm_id)  # None until the section has ended
-        is_in_section = not result or result.start_time <= time <= result.end_time
-        return vm_id in self.stopped_ids and is_in_section
-
 
 def parse_backup_log(task: Task, data: object) -> BackupLog:
     """Parse the log of a backup task, which may still be running.

@@ -25,7 +25,7 @@ def fail_shutdown(at, user=ALICE, status=TIMEOUT, seconds=60):
     return add_task_at(at, "qmshutdown", 100, user, status=status, seconds=seconds)
 
 
-def fail_backup(at, mode="stop", seconds=1210):
+def fail_backup(at, mode="stop", seconds=1210, hook_seconds=0):
     """Add a job that begins ten minutes before `at`, and fails on VM 100 ten minutes after it."""
     command = "qm shutdown 100 --skiplock --keepActive --timeout 600"
     error = f"command '{command}' failed: exit code 255"
@@ -40,7 +40,9 @@ def fail_backup(at, mode="stop", seconds=1210):
         f"ERROR: Backup of VM 100 failed - {error if mode == 'stop' else 'interrupted by signal'}",
         f"INFO: Failed at {format_log_time(START + at + 605)}",
     ]
-    yield add_task_at(at - 600, "vzdump", "", ROOT, status="job errors", seconds=seconds, log=log)
+    start = at - 600 - hook_seconds
+    seconds += hook_seconds
+    yield add_task_at(start, "vzdump", "", ROOT, status="job errors", seconds=seconds, log=log)
     if mode == "stop":
         yield fail_shutdown(at + 1, ROOT, seconds=600)
 
@@ -56,6 +58,11 @@ def list_levels(answer):
 def test_the_shutdown_of_a_backup_is_no_request(ask, off, level, minutes, version):
     backup = fail_backup(off - minutes * 60 - 600)
     assert list_levels(ask(*go_off(off, version), *backup)) == [level]
+
+
+def test_a_long_hook_that_shifts_the_logs_times_does_not_hide_the_step(ask):
+    backup = fail_backup(-2 * DAY - 900, hook_seconds=2400)
+    assert list_levels(ask(*go_off(-2 * DAY), *backup)) == ["WARNING"]
 
 
 def test_an_unread_log_does_not_turn_it_into_one(ask):
