@@ -1,24 +1,24 @@
 """Which guests have a physical disk of their node, or a partition of it.
 
 A guest has a disk if its configuration has a device path or an ID that fits only that disk. It may
-have the disk if the name fits other disks too, or if it is an UNTRACEABLE_PATH that fits none.
+have the disk if the name fits other disks too, or if it fits none and is a USB ID, a UUID, a label
+or a local bus path.
 """
 
 import re
 from typing import NamedTuple
 
 from ...models import Machine
+from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ..disks.disks import DiskRow, find_named_disks, identify_disk
 from .config import Device, DeviceKind, GuestConfig, fetch_machines_with_configs
 
 DISK_PATH = re.compile(r"/dev/(disk/|sd|nvme)")
 PARTITION_PATH = re.compile(r".*-part\d+|/dev/([a-z]+|\w+\dp)\d+")
-# These can lead to a local disk without having its serial number. udev names a usb- link after the
-# enclosure, whereas Proxmox may report the serial number of the disk inside.
-UNTRACEABLE_PATH = re.compile(
-    r"/dev/disk/(by-id/usb-|by-(part)?(uuid|label)/|by-path/(?!.*\b(iscsi|fc)-)).+"
-)
+# udev names this link after the enclosure, but Proxmox may report the inner disk's serial number.
+USB_ID_PREFIX = "/dev/disk/by-id/usb-"
+UNTRACEABLE_PATH = re.compile(r"/dev/disk/(by-(part)?(uuid|label)/|by-path/(?!.*\b(iscsi|fc)-)).+")
 
 
 class DiskUsers(NamedTuple):
@@ -53,12 +53,12 @@ def fetch_disk_users(
     possible_users = {}
     devices = []
     for machine, config in configs:
-        for device in list_disk_devices(config):
-            matches = _find_matching_disks(device, node_disks)
-            if matches == {key}:
+        groups = group_by(list_disk_devices(config), lambda d: _find_matching_disks(d, node_disks))
+        for matches, group in groups.items():
+            if key in matches and _has_each_disk(group, len(matches)):
                 users[machine.vm_id] = machine
-                devices.append(device)
-            elif key in matches or (not matches and UNTRACEABLE_PATH.match(device.name)):
+                devices += group
+            elif key in matches or (not matches and any(_may_lead_to(d.name, disk) for d in group)):
                 possible_users[machine.vm_id] = machine
     return DiskUsers(
         list(users.values()),
@@ -68,9 +68,22 @@ def fetch_disk_users(
     )
 
 
-def _find_matching_disks(device: Device, node_disks: list[DiskRow]) -> set[str]:
+def _find_matching_disks(device: Device, node_disks: list[DiskRow]) -> frozenset[str]:
     """The option `serial` is free text, so it counts only if the path fits no disk."""
-    return find_named_disks(device.name, node_disks) or find_named_disks(device.serial, node_disks)
+    by_path = find_named_disks(device.name, node_disks)
+    return frozenset(by_path or find_named_disks(device.serial, node_disks))
+
+
+def _has_each_disk(devices: list[Device], disk_count: int) -> bool:
+    """Whether devices that fit the same disks cover them all, as with every bay of an enclosure."""
+    whole_disks = {device.name for device in devices if not _is_partition(device)}
+    return disk_count == 1 or len(whole_disks) >= disk_count
+
+
+def _may_lead_to(path: str, disk: DiskRow) -> bool:
+    if path.startswith(USB_ID_PREFIX):
+        return disk.get("type") != "nvme"  # behind USB, even an NVMe disk has another type
+    return bool(UNTRACEABLE_PATH.match(path))
 
 
 def list_disk_devices(config: GuestConfig) -> list[Device]:

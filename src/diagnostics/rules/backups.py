@@ -53,7 +53,7 @@ IO_ERROR_ADVICE = (
 # (VZDump.pm). A write that fails there is a fault of that storage, which tmpdir does not fix.
 TMPDIR_ERROR = re.compile(
     r"""write failed on ["'][^"']*/vzdumptmp\d+_\d+/"""
-    r"|/(vzdumptmp\d+_\d+/?|vzdump-lxc-[\d_-]+\.tmp): Cannot open"
+    r"|/(vzdumptmp\d+_\d+/?|vzdump-lxc-[\d_-]+\.tmp): Cannot open: Permission denied"
 )
 TMPDIR_EXPLANATION = (
     "The error is about vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets."

@@ -80,6 +80,10 @@ POSSIBLY_PASSED_THROUGH_DISK_ADVICE = (
     "whether a path in the guest's configuration leads to it. If so, check inside the guest "
     "whether a pool or RAID array depends on it."
 )
+GUEST_OR_FORMER_POOL_DISK_ADVICE = (
+    f"{POSSIBLY_PASSED_THROUGH_DISK_ADVICE} Otherwise, check whether it is part of a pool that is "
+    "not imported."
+)
 UNKNOWN_USE_ADVICE = "Before you replace it, check that it is not passed through to a guest."
 POSSIBLE_BOOT_DISK_ADVICE = (
     "Back up its data. Before you remove it, check with zpool status whether it is in the boot "
@@ -221,7 +225,7 @@ def _probe_outside_pools(
 def _check_disk_outside_pools(disk: Disk, row: DiskRow, users: DiskUsers) -> Finding:
     """Report a ZFS disk that may be left over from a replacement."""
     may_have_guest = bool(users.possible_machines)
-    advice = POSSIBLY_PASSED_THROUGH_DISK_ADVICE if may_have_guest else FORMER_POOL_DISK_ADVICE
+    advice = GUEST_OR_FORMER_POOL_DISK_ADVICE if may_have_guest else FORMER_POOL_DISK_ADVICE
     text = join_present(
         f"Disk {_describe_disk_problems(disk)}.",
         f"It has ZFS partitions, but is in no imported pool of {disk.node}.",

@@ -116,6 +116,7 @@ def test_a_disk_that_cannot_be_traced_may_be_the_failing_one(ask, path, used):
     assert problem.startswith("CRITICAL")
     assert DOUBT in problem
     assert "unused" not in problem
+    assert ("a pool that is not imported" in problem) is (used == "ZFS")
     assert problem in ask(*state).data["attention"]
 
 
@@ -133,6 +134,11 @@ def test_a_disk_that_cannot_be_traced_may_be_the_failing_one(ask, path, used):
 def test_other_devices_raise_no_doubt(ask, path):
     (problem,) = ask(fail_disk(used=None), pass_through(path)).data["attention"]
     assert problem.endswith("It is unused. Replace it.")
+
+
+def test_a_usb_id_is_no_nvme_device(ask):
+    answer = ask(fail_disk("/dev/nvme0n1", type="nvme"), pass_through(USB_ID))
+    assert "VM 100" not in find_disk_problem(answer)
 
 
 KNOWN_USES = {
@@ -161,6 +167,15 @@ def test_two_bays_with_one_serial_leave_the_vm_and_the_storages_in_doubt(ask):
     state = fail_second_bay(), pass_through(FIRST_BAY)
     assert DOUBT in find_disk_problem(ask(*state, **NAS))
     assert 'This may concern storage "local"' in find_disk_problem(ask(*state, **OTHER_VM))
+
+
+@pytest.mark.parametrize(
+    ("suffixes", "verb"), [(("0:0", "0:1"), "is"), (("0:0-part1", "0:0-part2"), "may be")]
+)
+def test_only_a_vm_with_every_bay_is_sure_to_have_the_failing_one(ask, suffixes, verb):
+    config = {f"scsi{n}": FIRST_BAY.replace("0:0", suffix) for n, suffix in enumerate(suffixes)}
+    answer = ask(fail_second_bay(), set_response(NAS_CONFIG, config))
+    assert f"It {verb} passed through to VM 100" in find_disk_problem(answer)
 
 
 def test_a_pool_that_names_a_bay_by_that_serial_does_not_end_the_doubt(ask):
