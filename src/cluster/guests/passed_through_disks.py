@@ -40,7 +40,7 @@ class DiskUsers(NamedTuple):
 
     @property
     def has_whole_disk(self) -> bool:
-        return any(d.kind is DeviceKind.DISK and not _is_partition(d) for d in self.devices)
+        return any(map(_is_whole_disk, self.devices))
 
 
 def fetch_disk_users(
@@ -76,7 +76,7 @@ def _find_matching_disks(device: Device, node_disks: list[DiskRow]) -> frozenset
 
 def _has_each_disk(devices: list[Device], disk_count: int) -> bool:
     """Whether devices that fit the same disks cover them all, as with every bay of an enclosure."""
-    whole_disks = {device.name for device in devices if not _is_partition(device)}
+    whole_disks = {device.name for device in devices if _is_whole_disk(device)}
     return disk_count == 1 or len(whole_disks) >= disk_count
 
 
@@ -98,3 +98,7 @@ def list_disk_devices(config: GuestConfig) -> list[Device]:
 
 def _is_partition(device: Device) -> bool:
     return bool(PARTITION_PATH.fullmatch(device.name))
+
+
+def _is_whole_disk(device: Device) -> bool:
+    return device.kind is DeviceKind.DISK and not _is_partition(device)

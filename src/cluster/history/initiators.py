@@ -47,14 +47,17 @@ def _is_backup_step(shutdown: Task, lifetime: Lifetime, log: BackupLog) -> bool:
     section = log.results.get(lifetime.vm_id)
     if not section:  # it has not ended yet
         return True
-    steps = [
+    shutdowns = [
         task
         for task in lifetime.tasks
-        if task.type == shutdown.type and task.is_by_root
-        if section.start_time <= task.start_time <= section.end_time
+        if task.type == shutdown.type and task.is_by_root and task.start_time >= log.task.start_time
     ]
-    # A section without its step has wrong times, as after a long hook or a wait for the lock.
-    return shutdown in steps or not steps
+    steps = [
+        task for task in shutdowns if section.start_time <= task.start_time <= section.end_time
+    ]
+    # A section without its step has wrong times, as after a long hook or a wait for the lock. The
+    # job's first shutdown then counts as the step.
+    return shutdown in (steps or shutdowns[:1])
 
 
 def fetch_boot_time_after_step(history: TaskHistory, task: Task) -> float:

@@ -65,6 +65,12 @@ def test_a_long_hook_that_shifts_the_logs_times_does_not_hide_the_step(ask):
     assert list_levels(ask(*go_off(-2 * DAY), *backup)) == ["WARNING"]
 
 
+def test_a_later_shutdown_during_that_job_is_still_a_request(ask):
+    backup = fail_backup(-2 * DAY - HOUR, seconds=2 * HOUR, hook_seconds=2400)
+    shutdown = add_task_at(-2 * DAY, "qmshutdown", 100, ROOT)
+    assert not list_levels(ask(*go_off(-2 * DAY), *backup, shutdown))
+
+
 def test_an_unread_log_does_not_turn_it_into_one(ask):
     def lose_logs(recorded):
         for path, response in recorded["before"].items():

@@ -178,6 +178,13 @@ def test_only_a_vm_with_every_bay_is_sure_to_have_the_failing_one(ask, suffixes,
     assert f"It {verb} passed through to VM 100" in find_disk_problem(answer)
 
 
+def test_a_containers_device_files_for_every_bay_do_not_clear_the_vm(ask):
+    files = {"dev0": FIRST_BAY, "dev1": FIRST_BAY.replace("0:0", "0:1")}
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", files)
+    answer = ask(fail_second_bay(), pass_through(FIRST_BAY), config, **NAS)
+    assert "may be passed through to VM 100 (web), CT 200" in find_disk_problem(answer)
+
+
 def test_a_pool_that_names_a_bay_by_that_serial_does_not_end_the_doubt(ask):
     pool = set_pool(FIRST_BAY.replace("0:0", "0:1-part1"))
     assert DOUBT in ask(fail_second_bay(used="ZFS"), pass_through(FIRST_BAY), *pool, **NAS).text
