@@ -34,3 +34,14 @@ def test_the_details_say_what_a_vm_uses_of_its_current_size(ask, case):
     )
     assert f" | {cell} | " in answer.text
     assert answer.data["machines"][0]["memory_used"] == (used and used * GIB)
+
+
+def test_a_figure_from_before_the_balloon_grew_is_not_shown(ask):
+    status = {"status": "running", "balloon": 15 * GIB, "mem": 13 * GIB, "freemem": GIB}
+    answer = ask(
+        set_machine("qemu/100", maxmem=32 * GIB, mem=16 * GIB, memhost=None),
+        set_response("/nodes/pve1/qemu/100/status/current", status),
+        tool="list_machines",
+        name="100",
+    )
+    assert " | ? of 15.0 GiB | " in answer.text

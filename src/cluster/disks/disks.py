@@ -307,7 +307,7 @@ def probe_all_pool_disks_known(reader: ClusterReader, node: str, disks: list[Dis
     )
 
 
-def has_disk_id(name: str, disk: DiskRow) -> bool:
+def _has_disk_id(name: str, disk: DiskRow) -> bool:
     """Whether a name, such as a path in /dev/disk/by-id, has a disk's serial number or WWN."""
     ids = {str(disk.get(key) or "unknown") for key in ("serial", "wwn")} - {"unknown"}
     return any(disk_id in name for disk_id in ids)
@@ -317,7 +317,7 @@ def names_disk(name: str, disk: DiskRow) -> bool:
     """Whether a name is the device path or an ID of a disk, or of one of its partitions."""
     path = str(disk.get("devpath"))
     partition = r"p\d+" if path[-1:].isdigit() else r"\d+"  # as in nvme0n1p2 and sda2
-    return bool(re.fullmatch(f"{re.escape(path)}({partition})?", name)) or has_disk_id(name, disk)
+    return bool(re.fullmatch(f"{re.escape(path)}({partition})?", name)) or _has_disk_id(name, disk)
 
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:

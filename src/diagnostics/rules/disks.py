@@ -77,7 +77,7 @@ PASSED_THROUGH_DISK_ADVICE = (
 )
 POSSIBLY_PASSED_THROUGH_DISK_ADVICE = (
     "Back up its data. Before you replace the disk, run ls -l /dev/disk/* on the node to see "
-    "whether a path in the guest's configuration leads to it. If so, check inside the guest "
+    "whether a path in any guest's configuration leads to it. If so, check inside that guest "
     "whether a pool or RAID array depends on it."
 )
 GUEST_OR_FORMER_POOL_DISK_ADVICE = (

@@ -3,10 +3,10 @@
 import pytest
 
 from tests.support.events import ROOT, add_task_at
-from tests.support.overrides import set_machine, set_resource, set_row
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import list_problems_of_vm
-from tests.support.tasks import DAY, HOUR, add_backup_job
+from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job
 
 MOVED = (
     set_row("/cluster/backup", "id", "backup-nightly", exclude="100,112"),
@@ -50,6 +50,20 @@ def test_a_recovery_by_ha_counts_like_a_migration(ask):
     starts = add_task_at(-DAY, "qmstart", 100), add_task_at(0, "qmstart", 100, ROOT, node="pve2")
     answer = ask(*MOVED, add_job(), set_resource("qemu/100", hastate="started"), *starts)
     assert f"NOTICE: {SKIPPED}" in answer.data["attention"]
+
+
+WRONG_NODE = "Configuration file 'nodes/pve1/qemu-server/100.conf' does not exist"
+WEAK_SIGNS = {
+    "a start on its former node": add_task_at(0, "qmstart", 100, status=WRONG_NODE),
+    "a migration from a third node": add_task_at(0, "qmigrate", 100, node="pve3"),
+    "an unknown due time": set_response(SCHEDULE_PATH.format("21:00"), None, 500),
+}
+
+
+@pytest.mark.parametrize("sign", WEAK_SIGNS)
+def test_only_a_known_recent_departure_lowers_the_warning(ask, sign):
+    answer = ask(*MOVED, add_job(), migrate(-9 * DAY), WEAK_SIGNS[sign])
+    assert f"WARNING: {SKIPPED}" in answer.data["attention"]
 
 
 def test_a_weekly_job_does_not_excuse_the_missed_runs_of_a_daily_one(ask):

@@ -82,6 +82,13 @@ def test_tar_points_to_tmpdir_only_if_it_cannot_open_that_directory(ask, path, i
     assert ("which tmpdir in /etc/vzdump.conf sets" in warning) is is_tmpdir
 
 
+def test_a_fault_of_the_share_does_not_point_to_tmpdir(ask):
+    error = f"tar: {NFS_TMPDIR}: Cannot open: Stale file handle"
+    (warning,) = ask(add_backup_task(NOW - HOUR, 200, _200=error)).data["attention"]
+    assert error in warning
+    assert "tmpdir" not in warning
+
+
 def test_failures_that_differ_only_in_the_temporary_file_are_one_event(ask):
     nights = *map(fail_rsync, range(19)), fail_rsync(19, "Input/output error (5)")
     events = ask(*nights, tool="list_machines", name="200").data["timeline"]

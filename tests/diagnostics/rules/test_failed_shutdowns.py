@@ -47,6 +47,12 @@ def fail_backup(at, mode="stop", seconds=1210, hook_seconds=0):
         yield fail_shutdown(at + 1, ROOT, seconds=600)
 
 
+def lose_logs(recorded):
+    for path, response in recorded["before"].items():
+        if path.endswith("/log"):
+            response["status"] = 596
+
+
 def list_levels(answer):
     problems = list_problems_of_vm(answer)
     return [problem.partition(":")[0] for problem in problems if "start at boot" in problem]
@@ -62,7 +68,8 @@ def test_the_shutdown_of_a_backup_is_no_request(ask, off, level, minutes, versio
 
 def test_a_long_hook_that_shifts_the_logs_times_does_not_hide_the_step(ask):
     backup = fail_backup(-2 * DAY - 900, hook_seconds=2400)
-    assert list_levels(ask(*go_off(-2 * DAY), *backup)) == ["WARNING"]
+    earlier = fail_shutdown(-20 * DAY, ROOT)
+    assert list_levels(ask(*go_off(-2 * DAY), earlier, *backup)) == ["WARNING"]
 
 
 def test_a_later_shutdown_during_that_job_is_still_a_request(ask):
@@ -71,12 +78,14 @@ def test_a_later_shutdown_during_that_job_is_still_a_request(ask):
     assert not list_levels(ask(*go_off(-2 * DAY), *backup, shutdown))
 
 
-def test_an_unread_log_does_not_turn_it_into_one(ask):
-    def lose_logs(recorded):
-        for path, response in recorded["before"].items():
-            if path.endswith("/log"):
-                response["status"] = 596
+def test_an_unread_log_is_only_a_gap_after_a_shutdown_that_worked(ask):
+    shutdown = add_task_at(-2 * DAY, "qmshutdown", 100, ROOT)
+    answer = ask(*go_off(-2 * DAY), *fail_backup(-2 * DAY, "snapshot"), shutdown, lose_logs)
+    assert not list_levels(answer)
+    assert "backups: no response in time" in answer.data["not_seen"]
 
+
+def test_an_unread_log_does_not_turn_a_failed_step_into_a_request(ask):
     answer = ask(*go_off(-2 * DAY), *fail_backup(-2 * DAY - 900), lose_logs)
     assert list_levels(answer) == ["WARNING"]
 
@@ -139,3 +148,17 @@ def test_a_nodes_shutdown_gives_the_same_finding_if_it_timed_out(ask, off, chang
 
 def test_a_bulk_shutdown_without_a_boot_is_a_request(ask):
     assert not list_problems_of_vm(ask(*shut_down_in_bulk(-2 * DAY, TIMEOUT)))
+
+
+@pytest.mark.parametrize(("user", "delay"), [(ROOT, -600), (ALICE, 5)])
+def test_a_persons_shutdown_near_a_nodes_reboot_is_a_request(ask, user, delay):
+    at = -2 * DAY
+    reboot = (
+        add_task_at(at, "stopall", user=ROOT, seconds=190),
+        add_task_at(at + 320, "startall", user=ROOT, uptime=20),
+        set_boot_time(at + 300),
+    )
+    state = *go_off(at + delay + 90), fail_shutdown(at + delay, user), *reboot
+    answer = ask(*state, tool="list_machines", name="100")
+    assert not list_levels(answer)
+    assert "shut down by" not in answer.data["machines"][0]["stopped_by"]

@@ -136,6 +136,17 @@ def test_other_devices_raise_no_doubt(ask, path):
     assert problem.endswith("It is unused. Replace it.")
 
 
+def test_the_option_serial_settles_the_doubt(ask):
+    answer = ask(fail_disk(), pass_through(f"{USB_ID},serial=NAS1"))
+    assert "It is passed through to VM 100" in find_disk_problem(answer)
+
+
+def test_the_next_step_also_covers_a_guest_whose_configuration_is_unread(ask):
+    unread = set_response(NAS_CONFIG.replace("100", "112"), None, 500)
+    answer = ask(fail_disk(used=None), pass_through(USB_ID), unread)
+    assert "a path in any guest's configuration" in find_disk_problem(answer)
+
+
 def test_a_usb_id_is_no_nvme_device(ask):
     answer = ask(fail_disk("/dev/nvme0n1", type="nvme"), pass_through(USB_ID))
     assert "VM 100" not in find_disk_problem(answer)

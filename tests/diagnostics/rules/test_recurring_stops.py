@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.events import START, add_crashes, add_task_at
+from tests.support.events import ROOT, START, add_crashes, add_rrd_gap, add_task_at
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.scenarios import NOW, infrastructure_scenario
 from tests.support.stopped_vm import TIMEOUT, list_problems_of_vm, set_metrics_until
@@ -77,7 +77,19 @@ def test_starts_within_the_present_uptime_follow_no_stop(ask):
     assert "without a Proxmox task" not in ask(*state, since="25d").text
 
 
-def test_the_stops_before_that_uptime_still_count(ask):
-    uptime = set_machine("qemu/100", uptime=NOW - START - DAILY[2])
+@pytest.mark.parametrize("clock_error", [0, 90])
+def test_the_stops_before_that_uptime_still_count(ask, clock_error):
+    uptime = set_machine("qemu/100", uptime=NOW - START - DAILY[2] + clock_error)
     (problem,) = list_problems_of_vm(ask(*restart_at(DAILY), uptime))
     assert "3 times" in problem
+
+
+def test_a_stop_counts_if_the_vm_was_started_again_during_its_backup(ask):
+    """The uptime then counts from the backup, which has started QEMU."""
+    answer = ask(
+        *restart_at([-2 * HOUR]),
+        add_rrd_gap("pve1/qemu/100", -9 * HOUR, -3 * HOUR, {"maxcpu": 1}),
+        add_task_at(-3 * HOUR, "vzdump", 100, ROOT, seconds=2 * HOUR),
+        set_machine("qemu/100", uptime=NOW - START + 3 * HOUR),
+    )
+    assert "VM 100 (web) stopped without a Proxmox task" in answer.text
