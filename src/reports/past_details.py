@@ -133,6 +133,7 @@ def fetch_backup_details(selection: Selection) -> Details:
                 last_backup_time=times.format_with_age(good.archive_time),
                 last_backup_storage=parse_text(log.storage),
                 backup_leaves_out=good.excluded_disks,
+                backup_has_no_disks=good.has_no_disks,
             )
         elif good.is_good or known_since is None:
             note = "The backups of {} could not be checked"

@@ -49,6 +49,7 @@ class MachineFields(TypedDict, total=False):
     backup_error: str | None
     backup_error_time: str | None
     backup_leaves_out: tuple[str, ...]
+    backup_has_no_disks: bool
     usage: Usage | None
     replication: str | None
     volumes: tuple[str, ...]

@@ -238,6 +238,8 @@ def _format_last_backup(machine: Machine) -> str:
     text = machine.last_backup_time or ""
     if machine.last_backup_storage:
         text += f" to {quote(machine.last_backup_storage)}"
+    if machine.backup_has_no_disks:
+        text += ", only its configuration"
     if machine.backup_leaves_out:
         text += f", without {', '.join(machine.backup_leaves_out)}"
     return text

@@ -48,6 +48,7 @@ FAILED_NOTIFICATION_LINE = re.compile(
     rf"^ERROR: {NOTIFICATION_ERROR} [`']([\w.-]+|<[^<>\n]+>)[`']", re.MULTILINE
 )
 GUEST_STOP_LINE = "INFO: stopping virtual guest"
+NO_DISKS_LINE = "INFO: backup contains no disks"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
 COMPLETION_LINE = re.compile(
@@ -70,6 +71,7 @@ class BackupResult(NamedTuple):
     thaw_error: str = ""  # the guest's file systems may have stayed frozen
     was_already_frozen: bool = False
     was_agent_silent: bool = False
+    has_no_disks: bool = False  # the archive holds only a VM's configuration
 
     @property
     def archive_time(self) -> int:
@@ -229,6 +231,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         thaw_error=_parse_thaw_error("\n".join(lines)),
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
         was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
+        has_no_disks=NO_DISKS_LINE in lines,
     )
 
 

@@ -35,6 +35,7 @@ from .backup_outcomes import (
     find_failed_task_logs,
 )
 from .base import Finding, Rule, RuleContext, Severity, Topic, Trait
+from .empty_backups import check_empty_backups
 from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
@@ -74,6 +75,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     yield from check_running_backups(context, logs)
     yield from _check_last_backups(context, due, logs, outcomes)
     yield from check_missing_backups(context, due, outcomes)
+    yield from check_empty_backups(context, logs)
     yield from check_failed_thaws(context, logs)
     if not due:
         yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import groupby, takewhile
 
 from ...cluster.guests.agent import fetch_addresses, has_answered
-from ...cluster.guests.config import fetch_machines_with_configs
+from ...cluster.guests.failed_restores import fetch_vms_left_without_disks, list_failed_restores
 from ...cluster.guests.machines import build_live_status_endpoint
 from ...cluster.guests.starts import (
     StartEvidence,
@@ -25,11 +25,12 @@ from ...cluster.tasks.task_lists import (
 )
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import format_repeat_count, group_by, inflect, join_truncated
-from ...text.names import join_machine_names, join_or_count
+from ...text.formatting import format_repeat_count, group_by, join_truncated
+from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
+from ..explanations.lost_disks import explain_lost_disks
 from ..explanations.start_failures import (
     UNCONFIRMED_BOOT,
     explain_shared_start_error,
@@ -42,7 +43,10 @@ MIN_FAILURE_STREAKS = 3  # with successes between them
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
-    """Report the tasks that failed in the last 24 hours, unless a retry has ended that."""
+    """Report the tasks that failed in the last 24 hours, unless a retry has ended that.
+
+    A failed restore is reported for as long as its VM has no disks.
+    """
     reader = context.reader
     history = context.fetch_history()
     machines = context.fetch_machines_by_id()
@@ -54,13 +58,20 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         if _keep_failing(clones):
             recurring.update(clones)
             yield _check_recurring_failures(history, machine, clones)
-    reasons = {
-        task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
-        for vm_id in sorted(history.failed_ids, key=lambda vm_id: vm_id or 0)
+    failures = [
+        task
+        for vm_id in history.failed_ids
         if context.covers(vm_id)
         for task in _list_failures(history, vm_id, machines)
         if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
         if task not in recurring
+    ]
+    for vm in fetch_vms_left_without_disks(history, context.fetch_machines()):
+        restores = list_failed_restores(history, vm)
+        failures = [task for task in failures if task not in restores] + restores[-1:]
+    reasons = {
+        task: reader.api.submit(fetch_failure_reason, reader, task.path, task.status)
+        for task in sorted(failures, key=lambda task: task.vm_id or 0)
     }
     tasks_by_cause = group_by(
         reasons,
@@ -144,7 +155,7 @@ def _explain_failure(
     sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
     if last.operation is Operation.RESTORE:
         restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
-        sentences.append(_explain_machines_left_without_disks(reader, restored))
+        sentences.append(explain_lost_disks(history, restored))
     elif last.operation is Operation.CLONE:
         sources = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
         sentences += (_describe_failed_clones(history, source) for source in sources)
@@ -170,17 +181,6 @@ def _format_task_target(task: Task, machines: MachinesById) -> str:
     if task.vm_id in machines:
         return machines[task.vm_id].short
     return f"machine {task.vm_id}" if task.vm_id else quote(sanitize(task.id, 80))
-
-
-def _explain_machines_left_without_disks(reader: ClusterReader, machines: list[Machine]) -> str:
-    """Name the machines that a failed restore has left without any disk."""
-    stopped = [machine for machine in machines if not machine.runs]
-    configs = fetch_machines_with_configs(reader, stopped)
-    diskless = [machine for machine, config in configs if not config.disks]
-    if not diskless:
-        return ""
-    verb = inflect(diskless, "has", "have")
-    return f"{join_machine_names(diskless)} {verb} no disks until a restore succeeds."
 
 
 def check_unconfirmed_boots(context: RuleContext) -> Iterator[Finding]:

@@ -1,0 +1,45 @@
+"""Finds the VMs that have no disks after a failed restore.
+
+A restore over a VM removes its disks first, and a failure does not bring them back. The failed
+restore of a container removes the container, or leaves it intact.
+"""
+
+from collections.abc import Iterable
+
+from ...models import Machine
+from ..history.lifetimes import get_lifetime, may_be_former_machine
+from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
+from .config import fetch_machines_with_configs
+from .passed_through_disks import list_disk_devices
+
+
+def fetch_vms_left_without_disks(
+    history: TaskHistory, machines: Iterable[Machine]
+) -> list[Machine]:
+    """Return the stopped VMs that have no disks, and a failed restore on record.
+
+    A later restore that succeeded proves nothing, because its backup may have been empty.
+    """
+    restoring_ids = {task.vm_id for task in history.running if task.type == "qmrestore"}
+    candidates = [
+        machine
+        for machine in machines
+        if machine.status == "stopped" and machine.vm_id in history.failed_ids
+        if machine.vm_id not in restoring_ids and list_failed_restores(history, machine)
+    ]
+    return [
+        vm
+        for vm, config in fetch_machines_with_configs(history.reader, candidates)
+        if not (config.disks or list_disk_devices(config))
+    ]
+
+
+def list_failed_restores(history: TaskHistory, vm: Machine) -> list[Task]:
+    """Return a VM's failed restores, oldest first."""
+    return [
+        task
+        for task in get_lifetime(history, vm).tasks
+        if task.type == "qmrestore" and task.failed
+        if not may_be_former_machine(history, vm, task.node, task.end_time)
+    ]

@@ -1,0 +1,33 @@
+"""What a failed restore means for a VM that it has left without disks, and for its backups."""
+
+from ...cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
+from ...cluster.guests.failed_restores import fetch_vms_left_without_disks, list_failed_restores
+from ...cluster.tasks.task_lists import TaskHistory
+from ...models import Machine
+from ...text.formatting import inflect
+from ...text.guide import cite_guide
+from ...text.names import join_machine_names
+
+RECOVERY_ADVICE = (
+    "If backups from before the failed restore remain, protect them, and restore one of those. "
+    f"See {cite_guide('Backup Protection')}."
+)
+
+
+def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
+    """Name those of the machines that have no disks, with the next step. Return "" for none."""
+    vms = fetch_vms_left_without_disks(history, machines)
+    if not vms:
+        return ""
+    sentences = [f"{join_machine_names(vms)} {inflect(vms, 'has', 'have')} no disks."]
+    jobs = fetch_enabled_jobs(history.reader)
+    if covered := [vm for vm in vms if any(job_includes_machine(job, vm) for job in jobs)]:
+        sentences.append(
+            f"A backup job covers {join_machine_names(covered)}: "
+            f"{inflect(covered, 'its', 'their')} later backups are empty, and can push the good "
+            "ones out when the job prunes."
+        )
+    if earlier := [task.end_time for vm in vms for task in list_failed_restores(history, vm)[:-1]]:
+        when = history.reader.fetch_time_formatter().format_when(min(earlier))
+        sentences.append(f"An earlier restore failed {when}, so backups since then may be empty.")
+    return " ".join([*sentences, RECOVERY_ADVICE])

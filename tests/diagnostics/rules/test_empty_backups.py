@@ -1,0 +1,117 @@
+"""Test the VMs that a restore has left without disks, and the backups that hold no disk."""
+
+import pytest
+
+from tests.support.backup_nights import LAST_NIGHT, PREVIOUS_NIGHT, backup_log_path
+from tests.support.events import add_task_at
+from tests.support.overrides import set_machine, set_response, set_row
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.replay import load_recording
+from tests.support.tasks import DAY, HOUR, add_backup_task
+from tests.support.transcripts import run_scenario
+
+CONFIG = "/nodes/pve1/qemu/105/config"
+NO_DISKS = set_response(CONFIG, {"memory": "128"})
+ERROR = "vma: restore failed - short vma extent (1173504 < 1704448)"
+
+
+def fail_restore(at, vm_id=105):
+    return add_task_at(at, "qmrestore", vm_id, status=ERROR)
+
+
+@pytest.mark.parametrize(
+    ("state", "position"),
+    [("restore-failed", 0), ("restore-failed-next", 0), ("restore-failed-next", 1)],
+)
+def test_a_vm_without_disks_has_one_warning_that_saves_its_backups(monkeypatch, state, position):
+    answer = replay_state(monkeypatch, f"vm-backups/{state}", position)
+    (problem,) = list_section(answer, "Problems")
+    assert problem.startswith("WARNING: Restore of VM 104 failed")
+    assert "VM 104 has no disks." in problem
+    assert "later backups are empty, and can push the good ones out" in problem
+    assert "before the failed restore remain, protect them, and restore one of those" in problem
+
+
+@pytest.mark.parametrize("age", [HOUR, 2 * DAY, 20 * DAY])
+@pytest.mark.parametrize("job", [{"enabled": 0}, {"exclude": "105"}], ids=str)
+def test_without_a_job_the_warning_predicts_no_backups(ask, age, job):
+    job_row = set_row("/cluster/backup", "id", "backup-nightly", **job)
+    assert (
+        "VM 105 (noos) has no disks. If backups" in ask(fail_restore(-age), NO_DISKS, job_row).text
+    )
+
+
+HARMLESS = {
+    "it has a disk": set_response(CONFIG, {"scsi0": "local:105/vm-105-disk-0.raw"}),
+    "it has a passed-through disk": set_response(CONFIG, {"scsi0": "/dev/sdb"}),
+    "it runs": set_machine("qemu/105", status="running"),
+    "another restore is running": add_task_at(0, "qmrestore", 105, status=None),
+    "it is a new VM with that ID": add_task_at(-HOUR, "qmcreate", 105),
+}
+
+
+@pytest.mark.parametrize("state", HARMLESS)
+def test_an_old_failed_restore_is_otherwise_over(ask, state):
+    assert "Restore of" not in ask(fail_restore(-2 * DAY), NO_DISKS, HARMLESS[state]).text
+
+
+def test_the_restore_of_an_empty_backup_does_not_end_the_warning(ask):
+    answer = ask(fail_restore(-2 * DAY), add_task_at(0, "qmrestore", 105), NO_DISKS)
+    assert "VM 105 (noos) has no disks." in answer.text
+
+
+def test_a_second_failure_does_not_vouch_for_the_backups_since_the_first(ask):
+    (problem,) = ask(fail_restore(-2 * DAY), fail_restore(0), NO_DISKS).data["attention"]
+    assert "An earlier restore failed on Tue at 18:00 (2 days ago), so backups since" in problem
+
+
+@pytest.mark.parametrize("position", [0, 1])
+def test_a_backup_without_disks_is_a_notice(monkeypatch, position):
+    answer = replay_state(monkeypatch, "vm-backups/only-disk-excluded", position)
+    assert "NOTICE: The latest backup of VM 102 (lab) holds only its configuration" in answer.text
+    assert "WARNING" not in answer.text
+
+
+@pytest.mark.parametrize(
+    ("state", "is_empty"),
+    [
+        ("only-disk-excluded", True),
+        ("restore-failed-next", True),
+        ("died-during-next-backup", False),
+    ],
+)
+def test_the_last_backup_says_if_it_has_no_disk(monkeypatch, state, is_empty):
+    answer = replay_state(monkeypatch, f"vm-backups/{state}", 1)
+    assert ('to "usb", only its configuration' in answer.text) is is_empty
+    assert answer.data["machines"][0].get("backup_has_no_disks", False) is is_empty
+
+
+def add_empty_backup(recorded):
+    add_backup_task(PREVIOUS_NIGHT, 100)(recorded)
+    log = recorded["before"][backup_log_path(PREVIOUS_NIGHT)]["data"]
+    log.insert(3, {"t": "INFO: backup contains no disks"})
+
+
+def test_only_a_good_backup_ends_the_notice(ask_in_the_morning):
+    good = add_backup_task(LAST_NIGHT, 100)
+    failed = add_backup_task(LAST_NIGHT, 100, _100="interrupted by signal")
+    unread = set_response(backup_log_path(LAST_NIGHT), None, 596)
+    assert "only its configuration" not in ask_in_the_morning(add_empty_backup, good).text
+    assert "The latest backup of VM 100" in ask_in_the_morning(add_empty_backup, failed).text
+    answer = ask_in_the_morning(add_empty_backup, good, unread)
+    assert "The latest known backup of VM 100" in answer.text
+
+
+@pytest.mark.parametrize(
+    ("task_type", "holder"),
+    [("qmrestore", "A restore that is still running"), ("qmmove", "Another task")],
+)
+def test_a_start_that_meets_the_lock_advises_only_waiting(monkeypatch, task_type, holder):
+    scenario = build_recorded_call("vm-backups/restore-during")
+    rows = load_recording("vm-backups/restore-during")["api"]
+    post, *after = (row | {"path": f"/{row['path']}", "t": 0} for row in rows if row["answer"] > 4)
+    after[-1]["data"][0]["type"] = task_type
+    scenario.recorded.update(post=post | {"body": {}}, after=after)
+    answer, _ = run_scenario(scenario._replace(at=None), monkeypatch)
+    assert f"{holder} holds the lock. Wait until" in answer.text
+    assert "stop it" not in answer.text
