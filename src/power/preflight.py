@@ -9,7 +9,7 @@ from ..cluster.history.migrated_copies import (
     find_migration_without_move,
     probe_migration_unread,
 )
-from ..cluster.history.running_tasks import probe_excused_by_task
+from ..cluster.history.running_tasks import TASK_GRACE_PERIOD, probe_task_controls_power
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
 from ..diagnostics.explanations.machines import (
@@ -128,7 +128,8 @@ def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     if task := machine.task:
         holder = f"its {task.type}, which has been running since {task.since_time}"
         cause = f"{machine.label} is locked by {holder}. {refusal}"
-        if probe_excused_by_task(history, machine):
+        is_new = task.since > reader.now - TASK_GRACE_PERIOD
+        if is_new or probe_task_controls_power(history, machine):
             return ProxmoxError(cause)
         return ProxmoxError(cause, "Ask the user to check that task's log in Proxmox.")
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"

@@ -116,7 +116,7 @@ def _list_described_machines(selection: Selection) -> list[Machine]:
 
 def _may_start(selection: Selection, machine: Machine, config: GuestConfig) -> bool:
     """Whether a machine with an address is stopped, and is in a short list or starts at boot."""
-    if machine.status != "stopped" or not any(_list_addresses(config)):
+    if not machine.is_off or not any(_list_addresses(config)):
         return False
     is_in_short_list = machine.vm_id in selection.shown_ids and not selection.has_many_machines
     return is_in_short_list or config.starts_at_boot

@@ -81,7 +81,7 @@ class Filters:
     def match(self, machine: Machine) -> bool:
         """Return True if a machine passes the status, name, tag and pool filters."""
         return (
-            self.status in (None, machine.status)
+            self._passes_status_filter(machine)
             and self._passes_name_filter(machine)
             and (not self.tag or _has_tag(machine, self.tag))
             and (not self.pool or self._is_in_pool(machine))
@@ -90,6 +90,11 @@ class Filters:
     def matches_id(self, machine: Machine) -> bool:
         """Return True if the name filter contains the machine's ID as a word."""
         return str(machine.vm_id) in (self.name or "").split()
+
+    def _passes_status_filter(self, machine: Machine) -> bool:
+        if self.selects_stopped_machines:
+            return machine.is_off
+        return self.status in (None, machine.status)
 
     def _passes_name_filter(self, machine: Machine) -> bool:
         if not self.name or self.matches_id(machine) or self.matches_name(machine.name):

@@ -12,6 +12,7 @@ from ..cluster.backups.backups import (
 )
 from ..cluster.backups.retention import fetch_retentions
 from ..cluster.backups.search import fetch_backup_logs, find_start_of_backup_record
+from ..cluster.guests.machines import ignore_backup_processes
 from ..cluster.guests.unwanted_stops import fetch_lasting_stops, fetch_unwanted_stops
 from ..cluster.history.boots import probe_booting
 from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
@@ -34,7 +35,7 @@ def fetch_stop_details(selection: Selection) -> Details:
     """Say when and why each stopped machine stopped. A list with details adds failed starts."""
     details = Details()
     history = selection.history
-    stopped = [m for m in selection.shown if m.status == "stopped" and not m.template]
+    stopped = ignore_backup_processes(m for m in selection.without_templates if m.is_off)
     timeframes = list(REACH_BY_TIMEFRAME) if selection.is_detailed else []
     stops = fetch_last_stops(history, stopped, timeframes)
     for stop in stops:

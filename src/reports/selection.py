@@ -19,6 +19,7 @@ class MachineFields(TypedDict, total=False):
     """The fields of Machine that details can set. A test compares them with Machine."""
 
     status: str
+    runs_only_for_backup: bool
     memory_used: int | None
     memory_total: int | None
     ballooned: bool

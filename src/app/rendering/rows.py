@@ -27,6 +27,7 @@ from .usage_columns import format_usage_cells
 
 MAX_MACHINES_WITH_BOTH_MEMORY_FIGURES = 3
 MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
+OFF_DURING_BACKUP = "the guest is off and QEMU runs only for the backup"
 YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
 SHARED_SPACE_BY_TYPE = {"rbd": "Ceph OSDs", "cephfs": "Ceph OSDs", "pbs": "datastore"}
@@ -179,9 +180,10 @@ def _format_memory(machine: Machine, wants_both_figures: bool) -> str:
 
 
 def _format_status(machine: Machine) -> str:
+    uptime = machine.uptime and f"up {format_duration(machine.uptime)}"
     return join_present(
         machine.status,
-        machine.uptime and f"up {format_duration(machine.uptime)}",
+        OFF_DURING_BACKUP if machine.runs_only_for_backup else uptime,
         not machine.live and machine.status != "unknown" and "last known",
     )
 

@@ -11,11 +11,10 @@ from ...models import Machine
 from ...text.times import MINUTE
 from ...transport.endpoint import DETAIL_TIMEOUT
 from ...transport.reader import ClusterReader
+from ..history.running_tasks import MAX_STATUS_AGE
 from ..history.runs import Ending, fetch_runs
 from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, fetch_history
 from .machines import build_live_status_endpoint, fetch_machines_with_tasks, parse_live_status
-
-MAX_STATUS_AGE = 30  # seconds; /cluster/resources lags by up to 15 s, and a call takes time too
 
 
 def fetch_machines_and_history(

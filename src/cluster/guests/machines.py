@@ -19,6 +19,7 @@ from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
 from ..history.boots import probe_booting
+from ..history.running_tasks import probe_runs_only_for_backup
 from ..parsing import GuestStatus, parse_machine
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
@@ -119,7 +120,7 @@ def _agrees(row: GuestStatus, resource: ResourceRow) -> bool:
 def fetch_machines_with_tasks(
     reader: ClusterReader, machines: Iterable[Machine], history: TaskHistory
 ) -> list[Machine]:
-    """Return the machines with the fields `task` and `lock_without_task` filled in.
+    """Return the machines with `task`, `runs_only_for_backup` and `lock_without_task` filled in.
 
     `task` is the machine's oldest running task.
     """
@@ -136,12 +137,22 @@ def fetch_machines_with_tasks(
         if task:
             since = reader.fetch_time_formatter().format(task.start_time)
             running_task = RunningTask(task.label, task.start_time, task.user, since)
-            result.append(replace(machine, task=running_task))
+            busy = replace(machine, task=running_task)
+            is_off = probe_runs_only_for_backup(history, busy)
+            result.append(replace(busy, runs_only_for_backup=is_off))
         elif _probe_stale_lock(machine, history):
             result.append(replace(machine, lock_without_task=True))
         else:
             result.append(machine)
     return result
+
+
+def ignore_backup_processes(machines: Iterable[Machine]) -> list[Machine]:
+    """Return the machines, with the status "stopped" for each VM that runs only for its backup."""
+    return [
+        replace(machine, status="stopped", uptime=None) if machine.runs_only_for_backup else machine
+        for machine in machines
+    ]
 
 
 def _probe_stale_lock(machine: Machine, history: TaskHistory) -> bool:

@@ -4,7 +4,6 @@ The configuration is read first, and RRD data mainly for the machines that start
 search has a time limit, and at most MAX_DATED_STOPS of its results get a time. Both leave a gap.
 """
 
-from dataclasses import replace
 from itertools import chain
 from typing import NamedTuple
 
@@ -20,6 +19,7 @@ from ..tasks.task_types import Operation
 from .config import fetch_onboot_ids
 from .config_search import fetch_configs_in_rounds
 from .excuses import fetch_excuse, fetch_request_to_stay_off
+from .machines import ignore_backup_processes
 
 MAX_DATED_STOPS = 30  # each costs two requests or more for RRD data
 ONBOOT_GAP_LABEL = "start at boot of stopped machines"
@@ -55,18 +55,12 @@ def fetch_lasting_stops(
     A crash leaves no stop task, and neither does a guest that shut itself down before it. Only RRD
     data tells them apart, so the week's data is read if a stop has no date after a recent crash.
     """
-    stopped = [replace(machine, status="stopped") for machine in machines if _is_off(machine)]
+    stopped = ignore_backup_processes(machine for machine in machines if machine.is_off)
     stopped = [machine for machine in stopped if not fetch_excuse(history, machine)]
     since = 0 if dates_all else history.reader.now - DAY
     stops = fetch_last_stops(history, stopped, ["day"], since)
     undated = [s.machine for s in stops if not s.time and _fetch_recent_crashes(history, s)]
     return _fetch_times(history, stops, undated, ["day", "week"])
-
-
-def _is_off(machine: Machine) -> bool:
-    """The backup of a stopped VM starts QEMU, but not the guest."""
-    runs_for_backup = machine.status == "prelaunch" and machine.lock == "backup"
-    return machine.status == "stopped" or (runs_for_backup and bool(machine.task))
 
 
 def _fetch_times(

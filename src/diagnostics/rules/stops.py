@@ -213,7 +213,7 @@ def _was_requested_in_last_week(stop: Stop, now: float) -> bool:
 
 
 def _check_shutdowns_during_tasks(context: RuleContext) -> Iterator[Finding]:
-    """Report the VMs that should run, but have shut themselves down during a long backup.
+    """Report the VMs that should run, but have shut themselves down during a backup.
 
     qmeventd keeps QEMU alive until the backup ends, so neither status nor RRD data shows a stop.
     """

@@ -4,6 +4,7 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
 from ...cluster.guests.excuses import fetch_excuse
+from ...cluster.guests.machines import ignore_backup_processes
 from ...cluster.guests.unwanted_stops import (
     MAX_DATED_STOPS,
     fetch_machines_to_date,
@@ -177,7 +178,7 @@ def _build_estimated_entry(
 def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]:
     """Return the stops that may lie in the period and may have no task."""
     history = scope.history
-    machines = scope.selected_machines
+    machines = ignore_backup_processes(scope.selected_machines)
     # The rows of selected machines use the last hour's data too, and their times must agree.
     use_hour = scope.vm_ids is not None
     timeframes = list(choose_timeframes(scope.reader.now, scope.start, use_hour))

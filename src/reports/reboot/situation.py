@@ -5,6 +5,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ...cluster.guests.config import fetch_configs
+from ...cluster.guests.machines import ignore_backup_processes
 from ...cluster.history.boots import probe_shutting_down
 from ...cluster.nodes.nodes import fetch_nodes_in_maintenance
 from ...cluster.nodes.reboot_impact import (
@@ -71,7 +72,7 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
     if probe_ha_ignores_machines(reader):
         machines = [replace(machine, ha=None) for machine in machines]
     local = [machine for machine in machines if machine.node == node]
-    running = [machine for machine in local if machine.runs]
+    running = [machine for machine in local if machine.runs and not machine.runs_only_for_backup]
     managed = [m for m in running if m.managed and m.ha not in INACTIVE_HA_STATES]
     evacuated = managed if fetch_shutdown_policy(reader, node)[0] in MIGRATING_POLICIES else []
     others = set(reader.online) - {node}
@@ -79,7 +80,7 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
     return Reboot(
         reader=reader,
         node=node,
-        machines=machines,
+        machines=ignore_backup_processes(machines),
         configs=fetch_configs(reader, local),
         running=running,
         managed=managed,

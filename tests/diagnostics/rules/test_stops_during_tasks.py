@@ -8,7 +8,8 @@ from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, list_problems_of_vm, set_metrics_until
 from tests.support.tasks import DAY, HOUR
 
-AGES = [2 * HOUR, 7 * HOUR, 31 * HOUR, 3 * DAY, 9 * DAY]
+FIRST_HOUR = START - NOW + 1800
+AGES = [FIRST_HOUR, 2 * HOUR, 7 * HOUR, 31 * HOUR, 3 * DAY, 9 * DAY]
 LONG_TASK = "The backup task that is working on VM 100 (web) has been running since"
 
 
@@ -68,7 +69,7 @@ def test_without_start_at_boot_it_is_a_notice(ask):
 @pytest.mark.parametrize(
     ("age", "mode", "is_excused"),
     [
-        (START - NOW + 1800, "snapshot", True),
+        (FIRST_HOUR, "stop", True),
         (7 * HOUR, "snapshot", False),
         (7 * HOUR, "stop", True),
         (9 * DAY, "stop", True),
@@ -90,9 +91,22 @@ def test_a_restore_or_migration_excuses_its_machine_however_long_it_takes(ask, t
     assert not list_problems_of_vm(ask(*LONG_RUN, task, *set_metrics_until(-age, 8)))
 
 
-def test_a_guest_that_shuts_down_in_the_first_hour_of_a_backup_is_excused(ask):
-    state = *stop_during_backup(START - NOW + 1800), *set_qemu_status("shutdown")
-    assert not list_stop_problems(ask(*state))
+@pytest.mark.parametrize(("mode", "is_excused"), [("snapshot", False), ("stop", True)])
+def test_in_the_first_hour_too_only_stop_mode_excuses_a_guest_that_shut_down(ask, mode, is_excused):
+    state = *stop_during_backup(FIRST_HOUR, mode), *set_qemu_status("shutdown")
+    assert bool(list_stop_problems(ask(*state))) is not is_excused
+
+
+def test_a_refusal_in_the_first_hour_of_a_backup_advises_waiting(ask):
+    refusal = ask(*stop_during_backup(FIRST_HOUR), tool="start_machine", vm_id=100, node="pve1")
+    assert refusal.text.endswith("in a minute.")
+
+
+@pytest.mark.parametrize("log", [[], ["INFO: starting new backup job: vzdump 100 --storage nas"]])
+def test_a_backup_that_has_just_begun_excuses_only_while_its_log_is_empty(ask, log):
+    backup = add_task_at(NOW - START - 5, "vzdump", 100, status=None, log=log)
+    answer = ask(*LONG_RUN, *set_metrics_until(-7 * HOUR, 8), backup)
+    assert bool(list_stop_problems(answer)) is bool(log)
 
 
 def test_a_backup_whose_log_is_unavailable_may_be_in_stop_mode(ask):
