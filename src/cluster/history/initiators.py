@@ -12,7 +12,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog
 from .boots import fetch_next_boot
 from .lifetimes import Lifetime, get_lifetime
-from .runs import find_backups_during
+from .runs import Run, find_backups_during
 
 
 class Initiator(Enum):
@@ -58,6 +58,29 @@ def _is_backup_step(shutdown: Task, lifetime: Lifetime, log: BackupLog) -> bool:
     # A section without its step has wrong times, as after a long hook or a wait for the lock. The
     # job's first shutdown then counts as the step.
     return shutdown in (steps or shutdowns[:1])
+
+
+def fetch_shutdown_without_restart(history: TaskHistory, vm: Machine, run: Run) -> Task | None:
+    """Return a run's last shutdown, if a backup ran it and then failed to start the VM again.
+
+    A backup normally resumes its VM without a task. It runs a start task only if QEMU is not
+    running at the end (`exec_backup_task` in VZDump.pm).
+    """
+    lifetime = get_lifetime(history, vm)
+    tasks = [task for task in lifetime.tasks if run.start <= task.start_time < run.end]
+    changes = [task for task in tasks if task.type in ("qmshutdown", "qmresume") and task.succeeded]
+    if not changes:
+        return None
+    last = changes[-1]
+    has_failed_restart = any(
+        backup.overlaps(task.start_time, task.start_time)
+        for backup in find_backups_during(history, lifetime, last)
+        for task in tasks[tasks.index(last) :]
+        if task.type == "qmstart" and task.is_by_root and task.failed
+    )
+    if has_failed_restart and fetch_initiator(history, vm, last) is Initiator.BACKUP:
+        return last
+    return None
 
 
 def fetch_boot_time_after_step(history: TaskHistory, task: Task) -> float:

@@ -6,13 +6,13 @@ narrows that time down.
 """
 
 import math
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.times import DAY, MINUTE
+from ...text.times import MINUTE
 from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..tasks.task import Task
 from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
@@ -30,7 +30,6 @@ from .lifetimes import (
 
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
 MAX_RESTART_DELAY = 15  # the reboot task of a VM only shuts it down; a start task follows
-MAX_BACKUP_DURATION = DAY
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
 LATE_MIGRATION_FAILURE = "migration problems"  # a migration with this status may have worked
 
@@ -161,10 +160,7 @@ def list_backups(
     history: TaskHistory, lifetime: Lifetime, node: str, start: float, end: float
 ) -> list[Task]:
     """Return the backup tasks from `start` to `end` that may have included a machine on a node."""
-    jobs = list_backup_jobs(history, node)
-    get_start = attrgetter("start_time")
-    first = bisect_left(jobs, start - MAX_BACKUP_DURATION, key=get_start)
-    tasks = jobs[first : bisect_right(jobs, end, key=get_start)] + lifetime.backups
+    tasks = list_backup_jobs(history, node) + lifetime.backups
     return [task for task in tasks if task.overlaps(start, end)]
 
 

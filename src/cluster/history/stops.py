@@ -19,7 +19,12 @@ from ..tasks.task_lists import (
 )
 from ..tasks.task_types import Operation
 from .boots import fetch_boots, fetch_next_boot
-from .initiators import fetch_boot_time_after_step, fetch_initiator
+from .initiators import (
+    Initiator,
+    fetch_boot_time_after_step,
+    fetch_initiator,
+    fetch_shutdown_without_restart,
+)
 from .lifetimes import (
     LIVE_ARRIVAL_TYPES,
     MAX_HA_DELAY,
@@ -63,6 +68,7 @@ class StopCause(Enum):
     IN_BULK = auto()  # a bulk shutdown, which a node also runs before it shuts down
     WITH_NODE = auto()  # the node crashed, lost power, or did not wait for the machine
     BY_BACKUP = auto()  # a backup in stop mode may not have started it again
+    LEFT_OFF_BY_BACKUP = auto()  # such a backup shut it down, and its start task failed
     DURING_TASK = auto()  # a task is still running: a stop, or one that may start it again
     NO_STOP_TASK = auto()  # shut down from inside, or its process exited
 
@@ -76,6 +82,7 @@ class Stop(NamedTuple):
         window: The bounds of `time`, if that is an estimate.
         outdated: The last known stop, if a failed start may have run the container since.
         expired_request: The shutdown or reboot that had stopped waiting for the guest by then.
+        is_request_by_backup: `expired_request` was a step of a backup in stop mode.
         failed_start: A stopped machine's last start, if it failed and no run has followed.
         may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
     """
@@ -89,6 +96,7 @@ class Stop(NamedTuple):
     window: StopWindow | None = None
     outdated: "Stop | None" = None
     expired_request: Task | None = None
+    is_request_by_backup: bool = False
     failed_start: Task | None = None
     may_have_run: bool = False
 
@@ -469,6 +477,8 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     tasks = [task for task in lifetime.tasks if task.overlaps(*bounds)]
     if stop_by_task := _fetch_stop_of_unrecorded_run(history, stop, window):
         return stop_by_task
+    if stop_by_backup := _fetch_stop_by_backup_step(history, stop, window):
+        return stop_by_backup
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
     backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
     if window.is_precise:
@@ -483,6 +493,21 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
             return stop._replace(cause=StopCause.BY_BACKUP, task=task)
     stop = stop._replace(cause=StopCause.NO_STOP_TASK)
     return _add_expired_request(stop, window, list_failures_before(history, stop))
+
+
+def _fetch_stop_by_backup_step(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop | None:
+    """Return the stop if a backup's shutdown task ended the run, at once or after its timeout."""
+    machine = stop.machine
+    shutdown = fetch_shutdown_without_restart(history, machine, stop.run)
+    if shutdown and shutdown.overlaps(window.earliest - RRD_TOLERANCE, window.latest):
+        time = shutdown.end_time
+        exact = StopWindow(time, time, time, time)
+        return Stop(machine, stop.run, StopCause.LEFT_OFF_BY_BACKUP, time, shutdown, window=exact)
+    late_stop = _add_expired_request(stop, window, list_failures_before(history, stop))
+    request = late_stop.expired_request
+    if request and fetch_initiator(history, machine, request) is Initiator.BACKUP:
+        return late_stop._replace(cause=StopCause.NO_STOP_TASK, is_request_by_backup=True)
+    return None
 
 
 def list_failures_before(history: TaskHistory, stop: Stop) -> list[Task]:

@@ -47,7 +47,9 @@ SILENT_AGENT_SUFFIX = "agent configured but not running?"
 FAILED_NOTIFICATION_LINE = re.compile(
     rf"^ERROR: {NOTIFICATION_ERROR} [`']([\w.-]+|<[^<>\n]+>)[`']", re.MULTILINE
 )
-GUEST_STOP_LINE = "INFO: stopping virtual guest"
+GUEST_STOP_LINE = "INFO: stopping virtual guest"  # logged before the attempt
+# How the shutdown of a VM or a container fails, or the hook that precedes it.
+GUEST_STOP_ERROR = re.compile(r"command 'qm shutdown |container did not stop|command .* pre-stop ")
 NO_DISKS_LINE = "INFO: backup contains no disks"
 EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount point )(\w+)")
 # Steps that vzdump takes only after the archive is complete, including the backup-end hook.
@@ -72,6 +74,7 @@ class BackupResult(NamedTuple):
     was_already_frozen: bool = False
     was_agent_silent: bool = False
     has_no_disks: bool = False  # the archive holds only a VM's configuration
+    has_failed_to_stop: bool = False  # the guest was still running when its backup gave up
 
     @property
     def archive_time(self) -> int:
@@ -90,7 +93,7 @@ class BackupLog(NamedTuple):
     storage: str  # empty if the task wrote to no storage, or failed before it logged one
     results: dict[int, BackupResult]  # by vm_id
     error: str  # why the whole task failed; it may not have reached all of its machines
-    stopped_ids: set[int]  # the machines that were shut down for the backup (stop mode)
+    stopped_ids: set[int]  # the machines that the backup shut down, or tried to (stop mode)
     fetch_error: ProxmoxError | None = None  # why the log could not be fetched
     is_waiting: bool = False  # the task is waiting for another backup to finish
     command: str = ""  # the vzdump command line, if the task got as far as logging it
@@ -99,6 +102,7 @@ class BackupLog(NamedTuple):
     current_start: datetime | None = None  # of that machine's backup, in the node's local time
     progress: str = ""  # that machine's last progress line, if it has one
     failed_notification_targets: tuple[str, ...] = ()
+    is_stopping_guest: bool = False  # the log ends with the attempt to shut `current_id` down
 
     @property
     def is_scheduled(self) -> bool:
@@ -107,6 +111,13 @@ class BackupLog(NamedTuple):
     @property
     def has_thaw_error(self) -> bool:
         return any(result.thaw_error for result in self.results.values())
+
+    @property
+    def confirmed_stopped_ids(self) -> set[int]:
+        """`stopped_ids`, except for the machines whose shutdown has failed or has not ended."""
+        failed = {vm_id for vm_id, result in self.results.items() if result.has_failed_to_stop}
+        pending = {self.current_id} if self.is_stopping_guest else set()
+        return self.stopped_ids - failed - pending
 
     def may_have_stopped(self, vm_id: int, since: float) -> bool:
         """Whether a machine was shut down for a backup that was not yet over at a time."""
@@ -150,6 +161,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         current_start=_parse_start(section),
         progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
         failed_notification_targets=tuple(FAILED_NOTIFICATION_LINE.findall("\n".join(lines))),
+        is_stopping_guest=lines[-1:] == [GUEST_STOP_LINE],
     )
 
 
@@ -232,6 +244,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
         was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
         has_no_disks=NO_DISKS_LINE in lines,
+        has_failed_to_stop=bool(GUEST_STOP_ERROR.match(status)),
     )
 
 

@@ -6,7 +6,6 @@ from ...cluster.history.lifetimes import format_user
 from ...cluster.history.stops import SHUTDOWN_TIMEOUT_STATUSES, Stop, StopCause
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_types import Operation
-from ...models import Machine
 from ...text.formatting import format_duration
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
@@ -15,6 +14,9 @@ from .task_remarks import fetch_kill_line
 NO_STOP_TASK = "no stop task in Proxmox"
 STOP_CAUSE_TEXTS = {
     StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but a stop mode backup ran at about that time",
+    StopCause.LEFT_OFF_BY_BACKUP: (
+        "shut down by a stop mode backup, which could not start the guest again"
+    ),
     StopCause.NO_START: "no start is on record",
     StopCause.RESTORED: "not started since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
@@ -64,10 +66,12 @@ def _format_margin(stop: Stop) -> str:
     return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
 
 
-def describe_late_stop(machine: Machine, request: Task) -> str:
+def describe_late_stop(stop: Stop, request: Task) -> str:
     """Example: after a reboot by ops@pve had timed out"""
     outcome = "timed out" if request.status in SHUTDOWN_TIMEOUT_STATUSES else "failed"
-    return f"after a {request.label} by {format_user(request, machine)} had {outcome}"
+    user = format_user(request, stop.machine)
+    initiator = "a stop mode backup" if stop.is_request_by_backup else user
+    return f"after a {request.label} by {initiator} had {outcome}"
 
 
 def _describe_cause(stop: Stop, was_killed: bool) -> str:
@@ -87,7 +91,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.expired_request:
-        return f"went off {describe_late_stop(stop.machine, stop.expired_request)}"
+        return f"went off {describe_late_stop(stop, stop.expired_request)}"
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
     return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"

@@ -186,10 +186,12 @@ def _format_storage(group: EntryGroup) -> str:
 
 
 def _format_stop_mode_note(group: EntryGroup, results: list[MachineBackup]) -> str:
-    stopped = {vm_id for entry in group if entry.backup for vm_id in entry.backup.stopped_ids}
+    logs = [entry.backup for entry in group if entry.backup]
+    stopped = {vm_id for log in logs for vm_id in log.confirmed_stopped_ids}
     if not stopped:
         return ""
-    subject = "it" if len({result.vm_id for result in results}) == 1 else len(stopped)
+    vm_ids = stopped | {result.vm_id for result in results}
+    subject = "it" if len(vm_ids) == 1 else len(stopped)
     # A backup that failed or is still running may not have started the machine again.
     duration = "for the backup" if group[0].failed or group[0].is_running else "temporarily"
     return f"; {subject} {inflect(stopped, 'was', 'were')} stopped {duration} (stop mode)"

@@ -5,6 +5,7 @@ from itertools import chain
 from typing import NamedTuple
 
 from ...cluster.backups.backups import probe_backup_covered
+from ...cluster.history.initiators import fetch_initiator
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.runs import list_backup_jobs
@@ -122,7 +123,7 @@ def _select_in_scope(scope: TimelineScope, entries: list[Entry]) -> list[Entry]:
 def _reselect_with_details(scope: TimelineScope, groups: list[EntryGroup]) -> list[Entry]:
     """Return the entries that belong to the timeline now that their logs are read, oldest first."""
     entries = list(chain(*groups))
-    entries += list(chain(*map(_detach_unrelated_backup_subtasks, entries)))
+    entries += [task for e in entries for task in _detach_unrelated_backup_subtasks(scope, e)]
     confirmed = [e for e in _select_in_scope(scope, entries) if _is_confirmed(scope, e)]
     return sorted(confirmed, key=_get_time_sort_key)
 
@@ -288,7 +289,7 @@ def _is_confirmed(scope: TimelineScope, entry: Entry) -> bool:
     )
 
 
-def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
+def _detach_unrelated_backup_subtasks(scope: TimelineScope, entry: Entry) -> list[Entry]:
     """Detach and return the subtasks that were wrongly attributed to a backup.
 
     The backup's log shows which subtasks the backup really caused.
@@ -296,14 +297,24 @@ def _detach_unrelated_backup_subtasks(entry: Entry) -> list[Entry]:
     log = entry.backup
     if not log or not log.command:
         return []
-    released = [subtask for subtask in entry.subtasks if not _is_caused_by_backup(subtask, log)]
+    released = []
+    shut_down_ids = set()  # by root, so the backup does not start them again
+    for subtask in entry.subtasks:
+        is_restart = subtask.type == "qmstart" and subtask.vm_id in shut_down_ids
+        if is_restart or not _probe_caused_by_backup(scope, subtask, log):
+            released.append(subtask)
+            if subtask.type == "qmshutdown":
+                shut_down_ids.add(subtask.vm_id)
     entry.subtasks = [subtask for subtask in entry.subtasks if subtask not in released]
     for subtask in released:
         subtask.parent = None
     return released
 
 
-def _is_caused_by_backup(subtask: Entry, log: BackupLog) -> bool:
+def _probe_caused_by_backup(scope: TimelineScope, subtask: Entry, log: BackupLog) -> bool:
+    machine = None if subtask.former_machine else scope.machines.get(subtask.vm_id or 0)
+    if machine and subtask.task and subtask.type == "qmshutdown":
+        return fetch_initiator(scope.history, machine, subtask.task).may_be_backup
     if subtask.type in ("qmshutdown", "qmstart"):
         return subtask.vm_id in log.stopped_ids
     return subtask.vm_id in log.results or log.task.is_running  # a pause or resume in suspend mode

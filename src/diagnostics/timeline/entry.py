@@ -26,6 +26,7 @@ class InferredEvent(Enum):
     HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
     HA_RESTART = auto()  # HA started a machine that no task had stopped
     STOP_BY_BACKUP = auto()  # a backup in stop mode may not have started the machine again
+    LEFT_OFF_BY_BACKUP = auto()  # such a backup shut the VM down, and its start task failed
     STOP_WITH_NODE = auto()
     STOP_BEFORE_BOOT = auto()  # with its node, or some time before
     STOP_WITHOUT_TASK = auto()

@@ -38,6 +38,9 @@ SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.STOP_BY_BACKUP: (
         "{machines} stopped without a Proxmox task{count}, at about the time of a stop mode backup"
     ),
+    InferredEvent.LEFT_OFF_BY_BACKUP: (
+        "{machines} stayed off{count} after being shut down by a stop mode backup"
+    ),
     InferredEvent.STOP_WITH_NODE: (
         "{machines} stopped{count} when node {node} went down, or just before"
     ),

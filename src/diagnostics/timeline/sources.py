@@ -33,6 +33,7 @@ EVENT_TYPE_BY_STOP_CAUSE = {
     StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
     StopCause.WITH_NODE: InferredEvent.STOP_WITH_NODE,
     StopCause.BY_BACKUP: InferredEvent.STOP_BY_BACKUP,
+    StopCause.LEFT_OFF_BY_BACKUP: InferredEvent.LEFT_OFF_BY_BACKUP,
 }
 
 
@@ -243,7 +244,7 @@ def _build_stop_entries(
             entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)
             if stop.expired_request:
                 entry.type = InferredEvent.LATE_STOP
-                entry.cause = describe_late_stop(stop.machine, stop.expired_request)
+                entry.cause = describe_late_stop(stop, stop.expired_request)
             (loss.subtasks if loss else entries).append(entry)
     return entries
 
