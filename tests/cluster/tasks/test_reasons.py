@@ -90,6 +90,7 @@ RECORDED_CAUSES = {
     "command 'apt-get update'": ("Failed to fetch",),
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
     "command 'set -o pipefail": (
+        "vma: restore failed - short vma extent",
         "zstd: error 70 : Write error",
         "zstd: /*stdout*\\: No space left on device",
     ),
@@ -100,6 +101,7 @@ RECORDED_CAUSES = {
     "migration aborted": ("can't migrate local disk",),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
     "vma_queue_write": (
+        "gzip: stdout: No space left on device",
         "zstd: error 70 : Write error",
         "zstd: /*stdout*\\: No space left on device",
     ),
