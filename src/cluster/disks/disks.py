@@ -327,9 +327,11 @@ def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
 def identify_disk(disk: DiskRow) -> str:
     """Return a key that is equal for the rows of one disk on a node, as with multipath.
 
-    A serial number is no such key, because the bays of a USB enclosure can share one.
+    Both the WWN and the serial number must agree. The bays of a USB enclosure can share a serial
+    number, and some models give every disk the same WWN.
     """
-    return _parse_disk_attribute(disk.get("wwn")) or str(disk.get("devpath"))
+    wwn = _parse_disk_attribute(disk.get("wwn"))
+    return f"{wwn} {disk.get('serial')}" if wwn else str(disk.get("devpath"))
 
 
 def find_named_disks(name: str, disks: list[DiskRow]) -> set[str]:

@@ -208,9 +208,17 @@ def test_that_serial_raises_no_doubt_about_a_third_disk(ask):
 
 
 @pytest.mark.parametrize("path", [BY_ID, "/dev/sdb"])
-def test_rows_with_one_wwn_are_one_disk(ask, path):
+def test_rows_with_one_wwn_and_one_serial_are_one_disk(ask, path):
     answer = ask(fail_second_bay(wwn="0x5000c500a1b2c3d4"), pass_through(path))
     assert "It is passed through to VM 100" in find_disk_problem(answer)
+
+
+def test_disks_that_share_only_their_wwn_are_told_apart(ask):
+    guests = build_ssd_row("/dev/sdb", "NAS1", used="ext4", wwn="0x5000000000000001")
+    own = guests | {"devpath": "/dev/sdc", "serial": "OTHER", "health": "FAILED!"}
+    state = set_disk_list(guests, own), pass_through(BY_ID)
+    assert "VM 100" not in find_disk_problem(ask(*state))
+    assert 'This may concern storage "local"' in find_disk_problem(ask(*state, **OTHER_VM))
 
 
 def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch):
