@@ -42,6 +42,7 @@ from .missing_backups import check_missing_backups
 from .notifications import check_notifications
 from .running_backups import check_running_backups
 
+SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
 LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
 LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
@@ -149,11 +150,22 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     last_good = f"No good backup{target} is known."
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
-        last_good = f"Last known good backup{target}: {good_times}."
+        last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
     if TMPDIR_ERROR.search(first.last.error):
         return f"{text} {TMPDIR_EXPLANATION}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
+
+
+def _describe_oldest(group: list[BackupOutcome]) -> str:
+    """Say whose good backups are the oldest, with a leading space, if they span over a day."""
+    good_times = [outcome.last_good_time for outcome in group]
+    if max(good_times) - min(good_times) <= DAY:
+        return ""
+    end_of_run = min(good_times) + SAME_RUN_PERIOD
+    oldest = [outcome.machine for outcome in group if outcome.last_good_time < end_of_run]
+    verb = inflect(oldest, "is that", "are those")
+    return f" The oldest {verb} of {format_names_or_count(oldest)}."
 
 
 def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> str:

@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
+from tests.support.stopped_vm import remove_tasks
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
 
 
@@ -95,3 +96,24 @@ def test_failures_that_differ_only_in_the_temporary_file_are_one_event(ask):
     other, merged = (event["text"] for event in events if "failed" in event["text"])
     assert "Input/output error" in other
     assert "19 times" in merged
+
+
+@pytest.mark.parametrize(
+    ("old_count", "age", "ending"),
+    [
+        (1, 13 * DAY, "ago). The oldest is that of VM 100 (web)."),
+        (2, 13 * DAY, "ago). The oldest are those of VM 100 (web), VM 101 (ignorer)."),
+        (11, 13 * DAY, "ago). The oldest are those of 11 machines."),
+        (1, 4 * DAY + 20 * HOUR, "ago)."),
+    ],
+)
+def test_good_backups_over_a_day_apart_say_whose_are_the_oldest(ask, old_count, age, ending):
+    vm_ids = (*range(100, 109), 112, 200, 201)
+    answer = ask(
+        *remove_tasks("pve1"),
+        add_backup_task(NOW - age, *vm_ids),
+        add_backup_task(NOW - 4 * DAY, *vm_ids[old_count:]),
+        add_backup_task(NOW - HOUR, *vm_ids, **{f"_{vm_id}": "no space" for vm_id in vm_ids}),
+    )
+    (warning,) = [line for line in answer.data["attention"] if "Backup of 12 machines" in line]
+    assert warning.endswith(ending)
