@@ -3,6 +3,8 @@
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
+from ..cluster.backups.guest_names import fetch_names
+from ..cluster.nodes.ha_rules import INACTIVE_HA_STATES
 from ..cluster.parsing import GuestStatus, parse_machine
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
@@ -159,17 +161,29 @@ def _fetch_resource(api: Api, vm_id: int, node: str) -> ResourceRow:
         raise build_unknown_node_error(node, node_statuses)
     if not machine:
         raise _explain_missing_machine(api, vm_id)
+    is_offline = node_statuses[machine.node] == "offline"
+    if is_offline and machine.name is None:
+        machine = replace(machine, name=fetch_names(ClusterReader(api), [machine]).get(vm_id))
     if node and machine.node != node:
         raise ProxmoxError(
             f"{machine.short} is on {machine.node}, not on {node}",
             f'If this is the right machine, call again with node="{machine.node}".',
         )
-    if node_statuses[machine.node] == "offline":
+    if is_offline:
         raise ProxmoxError(
             f"{machine.short} is on {machine.node}, which is offline",
-            "Check the node's power. If HA manages the machine, call list_machines in 3 minutes.",
+            f"Check the node's power. {_describe_failover(machine)}",
         )
     return matches[0]
+
+
+def _describe_failover(machine: Machine) -> str:
+    """Say what to expect of HA for a machine on an offline node."""
+    if not machine.managed:
+        return "HA does not manage the machine, so it will not fail over, even if it is replicated."
+    if machine.ha in INACTIVE_HA_STATES:
+        return f"The machine is in HA state {machine.ha}, in which HA does not recover it."
+    return "If HA manages the machine, call list_machines in 3 minutes."
 
 
 def _explain_missing_machine(api: Api, vm_id: int) -> ProxmoxError:

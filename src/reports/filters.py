@@ -229,10 +229,8 @@ def describe_filter_caveats(
     is_found = any(map(filters.matches_id, candidates)) or (
         has_matches and IPV4_ADDRESS.fullmatch(filters.name or "")
     )
-    if unnamed and not is_found and (filters.name or filters.tag or filters.pool):
+    if filters.name and unnamed and not is_found:
         noun = inflect(unnamed, "Machine", "Machines")
-        fields = inflect(unnamed, "its name, tags and pool", "their names, tags and pools")
-        notes.append(
-            f"{noun} {join_truncated(unnamed)} might also match: {fields} are unavailable."
-        )
+        names = inflect(unnamed, "its name is", "their names are")
+        notes.append(f"{noun} {join_truncated(unnamed)} might also match: {names} unavailable.")
     return notes

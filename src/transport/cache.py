@@ -29,6 +29,7 @@ class Ttl:
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
+    GUEST_NAMES = MINUTE  # on an offline node
     NODE_METRICS = MINUTE
     MISSING_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
     THIN_POOLS = 5 * MINUTE

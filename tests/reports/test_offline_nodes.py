@@ -1,12 +1,14 @@
-"""Test what a list of machines says about an offline node."""
+"""Test what the answers say about an offline node."""
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import add_rrd_gap
 from tests.support.faults import PVE3_OFFLINE
-from tests.support.overrides import set_response, set_row
-from tests.support.periods import list_section
+from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.periods import list_section, replay_state
 from tests.support.scenarios import healthy_recording
+from tests.support.tasks import DAY, HOUR
 
 EMPTY_NODE_OFFLINE = set_row("/nodes", "node", "pve4", status="offline")
 
@@ -42,3 +44,55 @@ def test_the_tasks_of_an_offline_node_are_not_mentioned_for_an_unrelated_machine
     without_job = set_response("/cluster/backup", [])
     text = ask(PVE3_OFFLINE, without_job, tool="list_machines", name="web").text
     assert "task" not in text
+
+
+def end_metrics(node, at):
+    return add_rrd_gap(node, at, DAY, {})
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "103"}], ids=str)
+def test_the_finding_says_when_contact_was_lost(monkeypatch, call):
+    text = replay_state(monkeypatch, "failover/quorum-lost", 0, **call).text
+    assert "Node pve2 is offline. Contact with pve2 was lost at about 06:34" in text
+    assert "Contact with pve1" not in text  # it ran a bulk shutdown
+
+
+def test_nodes_that_were_lost_at_different_times_stay_one_finding(ask):
+    offline = PVE3_OFFLINE, set_row("/nodes", "node", "pve2", status="offline")
+    assert (
+        "Nodes pve2, pve3 are offline. Contact with pve2 was lost at about 18:00 (1 h ago). "
+        "Contact with pve3 was lost at about 18:30 (33 min ago)."
+    ) in ask(*offline, end_metrics("pve2", 0), end_metrics("pve3", 1800)).text
+
+
+NO_END = {
+    "no rows": set_response("/nodes/pve3/rrddata?timeframe=day", []),
+    "a failed request": set_response("/nodes/pve3/rrddata?timeframe=day", None, 596),
+    "only empty rows": end_metrics("pve3", -DAY),
+    "a task after the last metrics": end_metrics("pve3", -10 * HOUR),
+}
+
+
+@pytest.mark.parametrize("state", NO_END)
+def test_no_time_is_given_unless_the_rrd_data_shows_the_end(ask, state):
+    assert "Node pve3 is offline. Affected" in ask(PVE3_OFFLINE, NO_END[state]).text
+
+
+NO_FAILOVER = "HA does not manage the machine, so it will not fail over, even if it is replicated."
+
+
+@pytest.mark.parametrize(
+    ("state", "advice"),
+    [
+        (None, NO_FAILOVER),
+        ("ignored", NO_FAILOVER),
+        ("freeze", "The machine is in HA state freeze, in which HA does not recover it."),
+        ("error", "The machine is in HA state error, in which HA does not recover it."),
+        ("started", "If HA manages the machine, call list_machines in 3 minutes."),
+        ("fence", "If HA manages the machine, call list_machines in 3 minutes."),
+    ],
+)
+def test_a_refused_start_says_whether_the_machine_fails_over(ask, state, advice):
+    offline = set_resource("node/pve3", status="offline"), set_resource("qemu/401", hastate=state)
+    answer = ask(*offline, tool="start_machine", vm_id=401, node="pve3")
+    assert answer.text.endswith(f"Nothing was sent. Check the node's power. {advice}")

@@ -26,6 +26,7 @@ RESPONSES: dict[str, Any] = {
     "/access/users": [{"userid": "mcp@pve", "enable": 1, "expire": 0}],
     "/cluster/backup": [],
     "/cluster/backup/*/included_volumes": {"children": []},
+    "/cluster/backup-info/not-backed-up": [],
     "/cluster/ceph/metadata": {"node": {}},
     "/cluster/ceph/status": {"health": {"status": "HEALTH_OK", "checks": {}}},
     "/cluster/config/nodes": [{"node": f"pve{n}", "quorum_votes": "1"} for n in (1, 2, 3)],

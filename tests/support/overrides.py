@@ -55,7 +55,7 @@ def set_response(path: str, data: Any = None, status: int = 200, reason: str = "
     return override
 
 
-def set_resource(name: str, **changes: Any) -> Override:
+def set_resource(name: str, /, **changes: Any) -> Override:
     """Update or add the /cluster/resources row with this ID. Example: "qemu/100"."""
     return set_row("/cluster/resources", "id", name, **changes)
 

@@ -333,6 +333,12 @@ class DemoCluster(Cluster):
         job = {"id": "nightly", "all": 1, "exclude": str(VM_ID_WITHOUT_BACKUP), "storage": "nas"}
         job |= {"prune-backups": {"keep-last": str(BACKUPS_KEPT)}, "schedule": f"{hour:02}:00"}
         self.rows["/cluster/backup"] = [job | {"next-run": runs[-1]}]
+        included = [
+            {"id": vm_id, "type": guest.kind, "name": guest.name}
+            for vm_id, guest in GUESTS.items()
+            if vm_id != VM_ID_WITHOUT_BACKUP
+        ]
+        self.rows["/cluster/backup/nightly/included_volumes"] = {"children": included}
         self.rows["/cluster/jobs/schedule-analyze"] = [{"timestamp": run} for run in runs]
         return runs[:-1]
 

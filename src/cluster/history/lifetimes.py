@@ -284,7 +284,10 @@ def owns_backup(history: TaskHistory, machine: Machine, name: str, end_time: flo
     """
     lifetime = get_lifetime(history, machine)
     origin = lifetime.origin
-    has_same_name = name in ("", machine.name)
+    # An offline node may have made later backups, so a name must not revive an outdated result.
+    is_offline = machine.node in history.reader.offline
+    may_be_outdated = is_offline and end_time < history.find_start_of_record([machine.node])
+    has_same_name = not name or (name == machine.name and not may_be_outdated)
     if end_time >= (origin.end_time if origin else lifetime.start):
         # Another name means a rename, unless missing tasks may have reused the ID.
         return has_same_name or end_time >= history.complete_since

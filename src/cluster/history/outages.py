@@ -4,13 +4,13 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from ...text.times import DAY
-from ...transport.reader import OPTIONAL_NODE_STATUS
+from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
 from .runs import Run
-from .stop_times import StopQuery, StopWindow, fetch_stop_windows
-from .stretches import choose_timeframes
+from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
+from .stretches import build_stretches_endpoint, choose_timeframes
 
 
 class Outage(NamedTuple):
@@ -69,6 +69,27 @@ def probe_down_at(history: TaskHistory, node: str, time: float) -> bool:
     timeframes = list(choose_timeframes(history.reader.now, 0))  # it may have begun long before
     outages = fetch_outages(history, [node], time, timeframes)
     return any(outage.window.latest <= time for outage in outages)
+
+
+def fetch_contact_losses(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:
+    """Return when nodes that are offline without a shutdown were lost, if RRD data shows that."""
+    reader = history.reader
+    timeframes = list(choose_timeframes(reader.now, 0))
+    return {
+        outage.node: outage.window
+        for outage in fetch_outages(history, nodes, reader.now, timeframes)
+        if not (outage.shutdown or outage.boot) and _probe_measured(reader, outage, timeframes)
+    }
+
+
+def _probe_measured(reader: ClusterReader, outage: Outage, timeframes: Sequence[str]) -> bool:
+    """Whether a node's metrics end when its outage began. A window can rest on a task alone."""
+    endpoints = (build_stretches_endpoint(f"nodes/{outage.node}", name) for name in timeframes)
+    return any(
+        stretch.is_running and abs(stretch.end - outage.window.time) <= stretch.step + RRD_TOLERANCE
+        for endpoint in filter(reader.has_requested, endpoints)
+        for stretch in reader.fetch_list(endpoint)
+    )
 
 
 def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:

@@ -42,6 +42,7 @@ HA_GROUPS: Endpoint[list[HaGroup]] = Endpoint("cluster/ha/groups", "HA rules", D
 HA_RESOURCES: Endpoint[list[HaResource]] = Endpoint(
     "cluster/ha/resources", "HA rules", DETAIL_TIMEOUT
 )
+INACTIVE_HA_STATES = ("error", "freeze")  # freeze: HA is disarmed, or the node is rebooting
 # In these states, even a stopped machine keeps others away (`get_used_service_nodes`).
 HA_STATES_OCCUPYING_NODE = (
     "started",

@@ -1,35 +1,25 @@
 """Report backup jobs that cannot run, and the disks that they exclude."""
 
 from collections.abc import Iterator
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple
 
 from ...cluster.backups.backups import BackupJob
+from ...cluster.backups.included_volumes import (
+    VolumeTree,
+    build_included_volumes_endpoint,
+    parse_excluded_volumes,
+)
 from ...cluster.guests.config import fetch_optional_configs, parse_disk_size
 from ...cluster.storage.storages import fetch_disabled_storage_names
 from ...models import KINDS, Machine, ProxmoxError
 from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
-from ...transport.cache import Ttl
-from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
-from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from ...transport.values import parse_int, parse_rows
 from .backup_coverage import check_backup_coverage
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
-
-
-class VolumeTree(TypedDict, total=False):
-    """An entry in the tree that a backup job's included_volumes endpoint returns.
-
-    The children of the root are guests, and the children of a guest are its volumes.
-    """
-
-    id: int | str  # 100 for a guest, 100:scsi0 for a volume
-    name: str
-    type: str  # "unknown" for a guest that no longer exists
-    included: Flag
-    children: list["VolumeTree"]
 
 
 class ExcludedVolume(NamedTuple):
@@ -92,7 +82,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     Also report each job that refers to a deleted pool or a deleted machine.
     """
     reader = context.reader
-    endpoints = {job.name: _build_included_volumes_endpoint(job) for job in jobs}
+    endpoints = {job.name: build_included_volumes_endpoint(job.id) for job in jobs}
     excluded = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
@@ -115,7 +105,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                     "Remove the machine from the job in Datacenter > Backup."
                 )
                 yield Finding(Severity.NOTICE, text)
-            for volume in _parse_excluded_volumes(guest):
+            for volume in parse_excluded_volumes(guest):
                 excluded.append(ExcludedVolume(vm_id, _format_guest(guest), volume))
     if excluded:
         # Several jobs may exclude the same volume.
@@ -136,28 +126,7 @@ def _explain_excluded_volumes(context: RuleContext, volumes: list[ExcludedVolume
     return labels
 
 
-def _build_included_volumes_endpoint(job: BackupJob) -> Endpoint[VolumeTree]:
-    path = f"cluster/backup/{job.id}/included_volumes"
-    return Endpoint(path, NO_GAP, DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions)
-
-
-def _has_omissions(tree: VolumeTree | None) -> bool:
-    return any(
-        guest.get("type") == "unknown" or any(_parse_excluded_volumes(guest))
-        for guest in parse_rows(tree and tree.get("children"))
-    )
-
-
 def _format_guest(guest: VolumeTree) -> str:
     kind = KINDS.get(guest.get("type", ""))
     noun = kind.noun if kind else "machine"
     return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"
-
-
-def _parse_excluded_volumes(guest: VolumeTree) -> Iterator[str]:
-    """Yield the name of each guest volume that is excluded from backups. Example: scsi1."""
-    for volume in parse_rows(guest.get("children")):
-        option = sanitize(volume.get("id")).partition(":")[2]
-        # An EFI disk is excluded only if the VM has no UEFI firmware that would use it.
-        if not parse_bool(volume.get("included")) and not option.startswith("efidisk"):
-            yield option

@@ -7,6 +7,7 @@ from enum import Enum, IntEnum, auto
 from threading import Lock
 from typing import Any, NamedTuple
 
+from ...cluster.backups.guest_names import fetch_machines_with_names
 from ...cluster.disks.disks import ZFS_POOLS
 from ...cluster.guests.bind_mounts import (
     fetch_mounted_storages,
@@ -150,7 +151,7 @@ class RuleContext:
                 silent = set(self.online) - reader.reporting
                 # The overview requests the other nodes' guest lists in any case.
                 listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
-                machines = fetch_machines(reader, silent, listed)
+                machines = fetch_machines_with_names(reader, fetch_machines(reader, silent, listed))
                 nodes = () if self._horizon is None else self.node_names
                 ids = {machine.vm_id for machine in machines}
                 self._snapshot = fetch_machines_and_history(
@@ -225,8 +226,8 @@ def identify_pool(node: str, pool: str) -> tuple[str, str]:
 class Severity(IntEnum):
     """How serious a finding is. A lower value is more serious and is listed first."""
 
-    # A node, the cluster or a storage is down, guests hang or have lost HA's protection, or data is
-    # damaged or about to be lost.
+    # A node, the cluster or a storage that running guests use is down, guests hang or have lost
+    # HA's protection, or data is damaged or about to be lost.
     CRITICAL = 0
     WARNING = 1  # something has failed, is full, or will soon cause harm
     NOTICE = 2  # the problem can wait, or may be intentional

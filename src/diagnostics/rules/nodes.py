@@ -11,6 +11,8 @@ from ...cluster.history.boots import (
     probe_booting,
     probe_shutting_down,
 )
+from ...cluster.history.outages import fetch_contact_losses
+from ...cluster.history.stop_times import StopWindow
 from ...cluster.nodes.load import fetch_arc_sizes
 from ...cluster.nodes.nodes import (
     fetch_cluster_members,
@@ -29,7 +31,7 @@ from ...text.formatting import (
 )
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
-from ...text.times import MINUTE
+from ...text.times import MINUTE, TimeFormatter
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS
@@ -92,6 +94,8 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
             machines = []
         text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
         text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
+        if context.topic > Topic.STATUS and reader.offline.issuperset(nodes):
+            text += _explain_contact_losses(context, nodes)
         if machines:
             text += f" Affected machines: {format_names_or_count(machines)}."
         if outage.is_member:
@@ -135,6 +139,22 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         problem = "not reporting machine and storage status"
         return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
     return None
+
+
+def _explain_contact_losses(context: RuleContext, nodes: list[str]) -> str:
+    """Say when contact was lost, with a leading space. The node that answers may be cut off."""
+    times = context.reader.fetch_time_formatter()
+    windows = fetch_contact_losses(context.fetch_history(), nodes)
+    groups = group_by(windows, lambda node: _format_window(windows[node], times))
+    return "".join(
+        f" Contact with {join_truncated(group)} was lost {when}." for when, group in groups.items()
+    )
+
+
+def _format_window(window: StopWindow, times: TimeFormatter) -> str:
+    if window.is_exact:
+        return times.format_when(window.time, is_estimate=True)
+    return times.format_when(window.earliest, window.latest)
 
 
 def _explain_forwarding_addresses(reader: ClusterReader, nodes: list[str]) -> str:

@@ -4,7 +4,12 @@ import re
 
 from ...cluster.backups.replication import fetch_unreplicated_disks
 from ...cluster.history.migrated_copies import probe_may_run_elsewhere
-from ...cluster.nodes.ha_rules import HaRule, fetch_ha_rules, parse_node_priorities
+from ...cluster.nodes.ha_rules import (
+    INACTIVE_HA_STATES,
+    HaRule,
+    fetch_ha_rules,
+    parse_node_priorities,
+)
 from ...cluster.nodes.reboot_impact import (
     Prediction,
     RebootOutcome,
@@ -28,7 +33,7 @@ from ..selection import Details, Selection
 from .ceph import explain_ceph_safety
 from .migration import explain_migration
 from .quorum import explain_quorum
-from .situation import INACTIVE_HA_STATES, Reboot, fetch_reboot, fetch_shutdown_policy
+from .situation import Reboot, fetch_reboot, fetch_shutdown_policy
 from .start_order import explain_start_order
 
 # The most harmful outcomes come first. Those in `start_order` go between these two tables.

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from ...cluster.guests.config import fetch_configs
 from ...cluster.guests.machines import ignore_backup_processes
 from ...cluster.history.boots import probe_shutting_down
+from ...cluster.nodes.ha_rules import INACTIVE_HA_STATES
 from ...cluster.nodes.nodes import fetch_nodes_in_maintenance
 from ...cluster.nodes.reboot_impact import (
     CLUSTER_OPTIONS,
@@ -21,7 +22,6 @@ from ...transport.permissions import has_privilege
 from ...transport.reader import ClusterReader
 
 MIGRATING_POLICIES = ("migrate", "unknown")
-INACTIVE_HA_STATES = ("error", "freeze")  # freeze: HA is disarmed
 UNKNOWN_TASKS = (
     "The running tasks could not be read, so the shutdown of another node would go unnoticed. "
     "Check the tasks in Proxmox first."

@@ -25,6 +25,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
+    rf"Contact with {_NODES} was lost": _OUTAGE,
     r"and later went offline": _OUTAGE,
     rf"RRD data comes from {_NODES}.* was down": _OUTAGE,
     rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,

@@ -69,6 +69,10 @@ class Api:
                 return inventory.render_ha_status(history)
             case ["cluster", "backup"]:
                 return inventory.render_backup_jobs(history)
+            case ["cluster", "backup", _, "included_volumes"]:
+                return {"children": inventory.render_guest_names(history, "id", in_job=True)}
+            case ["cluster", "backup-info", "not-backed-up"]:
+                return inventory.render_guest_names(history, "vmid", in_job=False)
             case ["cluster", "jobs", "schedule-analyze"]:
                 return inventory.render_schedule(query)
         return None

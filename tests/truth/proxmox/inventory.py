@@ -181,6 +181,15 @@ def render_backup_jobs(history: History) -> list[Row]:
     return [row | {"exclude": ",".join(map(str, job.excluded))} if job.excluded else row]
 
 
+def render_guest_names(history: History, id_key: str, in_job: bool) -> list[Row]:
+    """List the guests that the backup job includes, or all others, even on offline nodes."""
+    return [
+        {id_key: guest.vm_id, "type": guest.kind, "name": guest.name}
+        for guest in history.list_guests()
+        if bool(history.job and guest.vm_id not in history.job.excluded) is in_job
+    ]
+
+
 def render_schedule(query: dict[str, str]) -> list[Row]:
     """Answer cluster/jobs/schedule-analyze for a daily schedule such as 02:00."""
     start, hour = int(query["starttime"]), int(query["schedule"][:2])
