@@ -316,6 +316,8 @@ def _build_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) ->
         for backup in list_backups(
             history, get_lifetime(history, machine), node, run.start, run.end
         )
+        # A job that is this much older has probably hung, and would hide the whole run.
+        if backup.vm_id or backup.start_time >= run.start - DAY
     ]
     known_since = 0 if run.start_task else history.indexes.get(run.node, NO_INDEX).complete_since
     return StopQuery(machine.path, run, backups, known_since)

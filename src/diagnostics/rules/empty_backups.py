@@ -15,8 +15,8 @@ from ...text.names import format_names_or_ids
 from .base import Finding, RuleContext, Severity
 
 ADVICE = (
-    "If that is not intended, protect any older backups that hold disks, check the Backup option "
-    "of each disk under Hardware, and run a new backup."
+    "If that is not intended, protect any older backups that hold disks. Then check under Hardware "
+    "that the disks exist and have the option Backup, before you run a new backup."
 )
 
 

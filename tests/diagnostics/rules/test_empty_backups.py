@@ -44,6 +44,8 @@ def test_without_a_job_the_warning_predicts_no_backups(ask, age, job):
 HARMLESS = {
     "it has a disk": set_response(CONFIG, {"scsi0": "local:105/vm-105-disk-0.raw"}),
     "it has a passed-through disk": set_response(CONFIG, {"scsi0": "/dev/sdb"}),
+    "its disk is detached": set_response(CONFIG, {"unused0": "local:105/vm-105-disk-0.raw"}),
+    "it has a PCI device": set_response(CONFIG, {"hostpci0": "0000:01:00.0"}),
     "it runs": set_machine("qemu/105", status="running"),
     "another restore is running": add_task_at(0, "qmrestore", 105, status=None),
     "it is a new VM with that ID": add_task_at(-HOUR, "qmcreate", 105),
@@ -63,6 +65,16 @@ def test_the_restore_of_an_empty_backup_does_not_end_the_warning(ask):
 def test_a_second_failure_does_not_vouch_for_the_backups_since_the_first(ask):
     (problem,) = ask(fail_restore(-2 * DAY), fail_restore(0), NO_DISKS).data["attention"]
     assert "An earlier restore failed on Tue at 18:00 (2 days ago), so backups since" in problem
+
+
+@pytest.mark.parametrize(
+    "earlier",
+    [[fail_restore(-120)], [fail_restore(-2 * DAY), add_task_at(-DAY, "qmrestore", 105)]],
+    ids=["no backup in between", "repaired since"],
+)
+def test_another_earlier_failure_casts_no_doubt_on_the_backups(ask, earlier):
+    (problem,) = ask(*earlier, fail_restore(0), NO_DISKS).data["attention"]
+    assert "An earlier restore" not in problem
 
 
 @pytest.mark.parametrize("position", [0, 1])

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.events import ALICE, ROOT, START, add_task_at
 from tests.support.periods import replay_state
-from tests.support.stopped_vm import LONG_RUN, TIMEOUT, set_metrics_until
+from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, TIMEOUT, set_metrics_until
 from tests.support.tasks import HOUR, format_log_time
 
 TURN = -5 * HOUR  # when the job reaches VM 100
@@ -127,3 +127,10 @@ def test_a_job_can_leave_a_vm_off_after_more_than_a_day(ask, user, is_problem):
     job = add_job("VM 100 not running", delay=30 * HOUR)
     answer = ask(*go_off(TURN, 8), job, add_task_at(TURN + 1, "qmshutdown", 100, user))
     assert ("WARNING: VM 100 (web) on pve1 stopped" in answer.text) is is_problem
+
+
+def test_a_job_that_has_hung_for_days_does_not_hide_another_vms_crash(ask):
+    job = add_task_at(-96 * HOUR, "vzdump", "", ROOT, status=None)
+    start = add_task_at(-48 * HOUR, "qmstart", 100)
+    answer = ask(*go_off(TURN, 8), job, start, NO_ONBOOT)
+    assert "NOTICE: VM 100 (web) on pve1 stopped" in answer.text
