@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from ...models import Machine
 from ..history.lifetimes import get_lifetime, may_be_former_machine
-from ..history.runs import list_backups
+from ..history.runs import fetch_backups
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .config import DeviceKind, GuestConfig, VolumeKind, fetch_machines_with_configs
@@ -37,18 +37,21 @@ def fetch_vms_left_without_disks(
 
 def _may_have_disk(config: GuestConfig) -> bool:
     """A detached disk counts, and so does a PCI device, which may be a disk's controller."""
-    has_volume = any(v.kind in (VolumeKind.DISK, VolumeKind.UNUSED) for v in config.volumes)
-    return has_volume or any(d.kind in (DeviceKind.DISK, DeviceKind.PCI) for d in config.devices)
+    if config.disks or any(d.kind in (DeviceKind.DISK, DeviceKind.PCI) for d in config.devices):
+        return True
+    # A failed restore leaves a bare configuration, to which a rescan adds any excluded disks.
+    is_bare = not (config.ostype or config.interfaces)
+    return not is_bare and any(volume.kind is VolumeKind.UNUSED for volume in config.volumes)
 
 
-def find_earlier_failure(history: TaskHistory, vm: Machine) -> Task | None:
+def fetch_earlier_failure(history: TaskHistory, vm: Machine) -> Task | None:
     """Return the first of a VM's last failed restores in a row, if a backup ran between them."""
     lifetime = get_lifetime(history, vm)
     failures = [t for t in list_failed_restores(history, vm) if t in lifetime.current_tasks]
     if len(failures) < 2:
         return None
     first, last = failures[0], failures[-1]
-    backups = list_backups(history, lifetime, vm.node, first.end_time, last.start_time)
+    backups = fetch_backups(history, lifetime, vm.node, first.end_time, last.start_time)
     return first if backups else None
 
 

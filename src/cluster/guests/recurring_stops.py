@@ -11,7 +11,7 @@ from ...text.formatting import group_by
 from ...text.times import WEEK, TimeFormatter
 from ..history.boots import fetch_boots
 from ..history.lifetimes import START_TYPES, STOP_TYPES, get_lifetime
-from ..history.runs import Ending, fetch_runs, find_backups_during
+from ..history.runs import Ending, fetch_backups_during, fetch_runs
 from ..history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ..tasks.task_lists import TaskHistory
 from .config_search import fetch_configs_in_rounds
@@ -29,7 +29,9 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
     reader = history.reader
     since = reader.now - WEEK
     # Deriving a week of runs for every machine would slow the overview down.
-    restarted = [machine for machine in machines if _has_start_after_start(history, machine, since)]
+    restarted = [
+        machine for machine in machines if _probe_start_after_start(history, machine, since)
+    ]
     history = history.extend_to(since)
     candidates = _fetch_candidates(history, restarted, since)
     stopped = [machine for machine in candidates if machine.status == "stopped"]
@@ -43,12 +45,12 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
     }
 
 
-def _has_start_after_start(history: TaskHistory, machine: Machine, since: float) -> bool:
+def _probe_start_after_start(history: TaskHistory, machine: Machine, since: float) -> bool:
     """Whether a start since a time has no stop before it, apart from the step of a backup."""
     lifetime = get_lifetime(history, machine)
     tasks = [task for task in lifetime.tasks if task.type in POWER_TYPES and task.succeeded]
     return any(
-        previous.type in START_TYPES or find_backups_during(history, lifetime, previous)
+        previous.type in START_TYPES or fetch_backups_during(history, lifetime, previous)
         for previous, task in pairwise(tasks)
         if task.type in START_TYPES and task.start_time > since
     )

@@ -12,7 +12,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog
 from .boots import fetch_next_boot
 from .lifetimes import Lifetime, get_lifetime
-from .runs import Run, find_backups_during
+from .runs import Run, fetch_backups_during
 
 
 class Initiator(Enum):
@@ -33,7 +33,7 @@ def fetch_initiator(history: TaskHistory, machine: Machine, task: Task) -> Initi
     if fetch_boot_time_after_step(history, task):
         return Initiator.NODE
     lifetime = get_lifetime(history, machine)
-    backups = find_backups_during(history, lifetime, task)
+    backups = fetch_backups_during(history, lifetime, task)
     logs = fetch_vzdump_logs(history.reader, backups).values()
     if any(_is_backup_step(task, lifetime, log) for log in logs):
         return Initiator.BACKUP
@@ -74,7 +74,7 @@ def fetch_shutdown_without_restart(history: TaskHistory, vm: Machine, run: Run) 
     last = changes[-1]
     has_failed_restart = any(
         backup.overlaps(task.start_time, task.start_time)
-        for backup in find_backups_during(history, lifetime, last)
+        for backup in fetch_backups_during(history, lifetime, last)
         for task in tasks[tasks.index(last) :]
         if task.type == "qmstart" and task.is_by_root and task.failed
     )

@@ -13,7 +13,7 @@ from ...text.period import Span
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .lifetimes import Lifetime
-from .runs import list_backups
+from .runs import fetch_backups
 
 # A pause cannot have begun before the last task of one of these types.
 STATE_CHANGE_TYPES = ("qmstart", "qmpause", "qmresume", "qmsuspend")
@@ -26,7 +26,7 @@ class Pause(NamedTuple):
     backup: Task | None
 
 
-def list_possible_pauses(history: TaskHistory, lifetime: Lifetime) -> list[Pause]:
+def fetch_possible_pauses(history: TaskHistory, lifetime: Lifetime) -> list[Pause]:
     """Return each pause that a resume task ended."""
     pauses = []
     previous: Task | None = None
@@ -37,16 +37,16 @@ def list_possible_pauses(history: TaskHistory, lifetime: Lifetime) -> list[Pause
         # A hibernated VM has no process, and a resume task starts it.
         if task.type == "qmresume" and not (previous and previous.type == "qmsuspend"):
             span = Span(previous.start_time if previous else lifetime.start, task.end_time)
-            pauses.append(Pause(span, _find_backup(history, lifetime, previous, task)))
+            pauses.append(Pause(span, _fetch_backup(history, lifetime, previous, task)))
         previous = task
     return pauses
 
 
-def _find_backup(
+def _fetch_backup(
     history: TaskHistory, lifetime: Lifetime, previous: Task | None, resume: Task
 ) -> Task | None:
     """Return the backup task within which root both paused and resumed a VM."""
     if not (previous and previous.type == "qmpause" and previous.is_by_root and resume.is_by_root):
         return None
-    backups = list_backups(history, lifetime, resume.node, resume.start_time, resume.start_time)
+    backups = fetch_backups(history, lifetime, resume.node, resume.start_time, resume.start_time)
     return next((backup for backup in backups if backup.start_time <= previous.start_time), None)

@@ -6,14 +6,15 @@ narrows that time down.
 """
 
 import math
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from enum import Enum, auto
 from operator import attrgetter
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.times import MINUTE
+from ...text.times import DAY, MINUTE
 from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
+from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
@@ -139,7 +140,7 @@ def _probe_restart_without_task(
         machine.node in history.indexes
         and history.complete_since <= time  # no migration is missing
         and not any(task.overlaps(*bounds) for task in lifetime.tasks)
-        and not list_backups(history, lifetime, run.node, *bounds)  # stop mode has no start task
+        and not fetch_backups(history, lifetime, run.node, *bounds)  # stop mode has no start task
     )
 
 
@@ -156,19 +157,37 @@ def list_backup_jobs(history: TaskHistory, node: str) -> list[Task]:
     return [task for task in history.list_jobs(node) if task.operation is Operation.BACKUP]
 
 
-def list_backups(
+@once_per_call
+def _list_long_backup_jobs(history: TaskHistory, node: str) -> list[Task]:
+    jobs = list_backup_jobs(history, node)
+    return [job for job in jobs if job.overlaps(job.start_time + DAY, math.inf)]
+
+
+def fetch_backups(
     history: TaskHistory, lifetime: Lifetime, node: str, start: float, end: float
 ) -> list[Task]:
-    """Return the backup tasks from `start` to `end` that may have included a machine on a node."""
-    tasks = list_backup_jobs(history, node) + lifetime.backups
+    """Return the backup tasks from `start` to `end` that may have included a machine on a node.
+
+    A job that had run for over a day by `start` may have hung at another machine. It counts only if
+    its log shows that it shut this machine down.
+    """
+    jobs = list_backup_jobs(history, node)
+    get_start = attrgetter("start_time")
+    first = bisect_left(jobs, start - DAY, key=get_start)
+    tasks = jobs[first : bisect_right(jobs, end, key=get_start)] + lifetime.backups
+    for job in _list_long_backup_jobs(history, node):
+        if job.start_time < start - DAY and job.overlaps(start, end):
+            log = fetch_vzdump_logs(history.reader, [job])[job]
+            if log.may_have_stopped(lifetime.vm_id, start):
+                tasks.append(job)
     return [task for task in tasks if task.overlaps(start, end)]
 
 
-def find_backups_during(history: TaskHistory, lifetime: Lifetime, task: Task) -> list[Task]:
+def fetch_backups_during(history: TaskHistory, lifetime: Lifetime, task: Task) -> list[Task]:
     """Return the backups that may have run a task as a step: in stop mode, they shut VMs down."""
     if task.type != "qmshutdown" or not task.is_by_root:
         return []
-    return list_backups(history, lifetime, task.node, task.start_time, task.start_time)
+    return fetch_backups(history, lifetime, task.node, task.start_time, task.start_time)
 
 
 def is_instant(task: Task) -> bool:
@@ -256,7 +275,7 @@ class _RunTracker:
 
     def _follow_stop(self, task: Task) -> None:
         request = self._lifetime.request_by_task.get(task)
-        if not request and find_backups_during(self._history, self._lifetime, task):
+        if not request and fetch_backups_during(self._history, self._lifetime, task):
             self._confirm_running(task)  # a backup starts the VM again, without a task
             return
         if self._is_duplicate(task):

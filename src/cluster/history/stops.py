@@ -40,10 +40,10 @@ from .runs import (
     UPTIME_TOLERANCE,
     Ending,
     Run,
+    fetch_backups,
+    fetch_backups_during,
     fetch_runs,
-    find_backups_during,
     is_instant,
-    list_backups,
 )
 from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 
@@ -285,7 +285,7 @@ def _fetch_stops(
             unverified.append(stop)
         else:
             results.append(stop)
-    queries = [_build_query(history, stop, timeframes) for stop in unverified]
+    queries = [_fetch_query(history, stop, timeframes) for stop in unverified]
     windows = fetch_stop_windows(history.reader, queries, timeframes)
     for stop, window in zip(unverified, windows, strict=True):
         if stop.time and not (window.time and window.latest + RRD_TOLERANCE < stop.time):
@@ -303,7 +303,7 @@ def _needs_rrd_data(stop: Stop, now: float) -> bool:
     return bool(stop.task and is_instant(stop.task)) and now - DAY < stop.time < now
 
 
-def _build_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) -> StopQuery:
+def _fetch_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) -> StopQuery:
     machine = stop.machine
     run = stop.run
     if machine.type != "qemu" or not timeframes:  # backups matter only in a VM's RRD data
@@ -313,11 +313,9 @@ def _build_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) ->
     backups = [
         backup
         for node in nodes
-        for backup in list_backups(
+        for backup in fetch_backups(
             history, get_lifetime(history, machine), node, run.start, run.end
         )
-        # A job that is this much older has probably hung, and would hide the whole run.
-        if backup.vm_id or backup.start_time >= run.start - DAY
     ]
     known_since = 0 if run.start_task else history.indexes.get(run.node, NO_INDEX).complete_since
     return StopQuery(machine.path, run, backups, known_since)
@@ -349,7 +347,7 @@ def _fetch_final_shutdown(history: TaskHistory, machine: Machine, run: Run) -> T
             continue
         if task.failed and task.node == run.node and fetch_boot_time_after_step(history, task):
             return task
-        if task.succeeded and find_backups_during(history, lifetime, task):
+        if task.succeeded and fetch_backups_during(history, lifetime, task):
             return None if fetch_initiator(history, machine, task).may_be_backup else task
     return None
 
@@ -482,12 +480,12 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     if stop_by_backup := _fetch_stop_by_backup_step(history, stop, window):
         return stop_by_backup
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
-    backups = [b for task in tasks for b in find_backups_during(history, lifetime, task)]
+    backups = [b for task in tasks for b in fetch_backups_during(history, lifetime, task)]
     if window.is_precise:
         for task in tasks:
             if task.type in STOP_AND_START_TASK_TYPES and task.failed:
                 return stop._replace(cause=StopCause.BY_TASK, task=task)
-        backups = list_backups(history, lifetime, stop.run.node, *bounds)
+        backups = fetch_backups(history, lifetime, stop.run.node, *bounds)
     for task, log in fetch_vzdump_logs(history.reader, backups).items():
         if log.fetch_error:
             return stop

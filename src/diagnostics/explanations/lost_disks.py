@@ -1,7 +1,7 @@
 """What a failed restore means for a VM that it has left without disks, and for its backups."""
 
 from ...cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
-from ...cluster.guests.failed_restores import fetch_vms_left_without_disks, find_earlier_failure
+from ...cluster.guests.failed_restores import fetch_earlier_failure, fetch_vms_left_without_disks
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
 from ...text.formatting import inflect
@@ -27,7 +27,7 @@ def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
             f"{inflect(covered, 'its', 'their')} later backups are empty, and can push the good "
             "ones out when the job prunes."
         )
-    if earlier := [task.end_time for vm in vms if (task := find_earlier_failure(history, vm))]:
+    if earlier := [task.end_time for vm in vms if (task := fetch_earlier_failure(history, vm))]:
         when = history.reader.fetch_time_formatter().format_when(min(earlier))
         sentences.append(f"An earlier restore failed {when}, so backups since then may be empty.")
     return " ".join([*sentences, RECOVERY_ADVICE])

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from ...cluster.history.lifetimes import Lifetime, find_lifetime, may_be_former_machine
-from ...cluster.history.runs import list_backups
+from ...cluster.history.runs import fetch_backups
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import KINDS
@@ -57,7 +57,7 @@ def fetch_former_names(
 ) -> dict[Lifetime, str]:
     """Look up the names of the destroyed machines among `lifetimes` in their backup logs."""
     backups = {
-        lifetime: _list_backups_before_deletion(history, lifetime, lifetime.deletion)
+        lifetime: _fetch_backups_before_deletion(history, lifetime, lifetime.deletion)
         for lifetime in dict.fromkeys(lifetimes)
         if lifetime.deletion
     }
@@ -78,7 +78,7 @@ def fetch_former_names(
     return names
 
 
-def _list_backups_before_deletion(
+def _fetch_backups_before_deletion(
     history: TaskHistory, lifetime: Lifetime, deletion: Task
 ) -> list[Task]:
     """Return the backup tasks that may have included a destroyed machine, newest first."""
@@ -87,7 +87,7 @@ def _list_backups_before_deletion(
     backups = {
         backup
         for node in {task.node for task in lifetime.tasks}
-        for backup in list_backups(history, lifetime, node, since, deletion.start_time)
+        for backup in fetch_backups(history, lifetime, node, since, deletion.start_time)
     }
     return sorted(
         backups, key=lambda task: (-task.start_time, task.node != deletion.node, task.upid)

@@ -7,8 +7,8 @@ without a task, and nodes discard old tasks.
 
 from ...cluster.backups.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.history.lifetimes import get_lifetime
-from ...cluster.history.pauses import Pause, list_possible_pauses
-from ...cluster.history.runs import Ending, fetch_runs, list_backups
+from ...cluster.history.pauses import Pause, fetch_possible_pauses
+from ...cluster.history.runs import Ending, fetch_backups, fetch_runs
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task_lists import (
@@ -73,7 +73,7 @@ def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: Usag
     """A paused or frozen VM has a running process, and nothing records when its guest stopped."""
     if not summary.running_seconds:
         return False
-    pauses = list_possible_pauses(history, get_lifetime(history, machine))
+    pauses = fetch_possible_pauses(history, get_lifetime(history, machine))
     return bool(machine.trouble) or any(
         summary.span.overlap(*pause.span) and not _probe_step_of_backup(history, machine, pause)
         for pause in pauses
@@ -126,7 +126,7 @@ def _probe_runs_explain_share(
     if machine.type == "qemu" and summary.state_changes:
         for run in runs:
             has_exited = run.ending is Ending.NO_TASK and run.end > span.start
-            if has_exited and list_backups(
+            if has_exited and fetch_backups(
                 history, get_lifetime(history, machine), run.node, *span
             ):
                 return False

@@ -12,6 +12,7 @@ from tests.support.transcripts import run_scenario
 
 CONFIG = "/nodes/pve1/qemu/105/config"
 NO_DISKS = set_response(CONFIG, {"memory": "128"})
+UNUSED_DISK = {"unused0": "local:105/vm-105-disk-1.raw"}
 ERROR = "vma: restore failed - short vma extent (1173504 < 1704448)"
 
 
@@ -44,7 +45,7 @@ def test_without_a_job_the_warning_predicts_no_backups(ask, age, job):
 HARMLESS = {
     "it has a disk": set_response(CONFIG, {"scsi0": "local:105/vm-105-disk-0.raw"}),
     "it has a passed-through disk": set_response(CONFIG, {"scsi0": "/dev/sdb"}),
-    "its disk is detached": set_response(CONFIG, {"unused0": "local:105/vm-105-disk-0.raw"}),
+    "its disk is detached": set_response(CONFIG, UNUSED_DISK | {"ostype": "l26"}),
     "it has a PCI device": set_response(CONFIG, {"hostpci0": "0000:01:00.0"}),
     "it runs": set_machine("qemu/105", status="running"),
     "another restore is running": add_task_at(0, "qmrestore", 105, status=None),
@@ -58,7 +59,8 @@ def test_an_old_failed_restore_is_otherwise_over(ask, state):
 
 
 def test_the_restore_of_an_empty_backup_does_not_end_the_warning(ask):
-    answer = ask(fail_restore(-2 * DAY), add_task_at(0, "qmrestore", 105), NO_DISKS)
+    rescanned = set_response(CONFIG, UNUSED_DISK | {"memory": "128"})
+    answer = ask(fail_restore(-2 * DAY), add_task_at(0, "qmrestore", 105), rescanned)
     assert "VM 105 (noos) has no disks." in answer.text
 
 

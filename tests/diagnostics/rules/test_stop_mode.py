@@ -134,3 +134,9 @@ def test_a_job_that_has_hung_for_days_does_not_hide_another_vms_crash(ask):
     start = add_task_at(-48 * HOUR, "qmstart", 100)
     answer = ask(*go_off(TURN, 8), job, start, NO_ONBOOT)
     assert "NOTICE: VM 100 (web) on pve1 stopped" in answer.text
+
+
+def test_roots_shutdown_is_no_step_of_a_job_that_has_hung_for_days(ask):
+    job = add_task_at(-96 * HOUR, "vzdump", "", ROOT, status=None)
+    rollback = add_task_at(TURN + 60, "qmrollback", 100, ROOT)
+    assert "WARNING: VM 100" not in ask(*go_off(TURN, 8), job, SHUTDOWN, rollback).text
