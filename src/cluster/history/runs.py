@@ -169,7 +169,8 @@ def fetch_backups(
     """Return the backup tasks from `start` to `end` that may have included a machine on a node.
 
     A job that had run for over a day by `start` may have hung at another machine. It counts only if
-    its log shows that it shut this machine down.
+    its log shows that it shut this machine down, and for a day after that machine's turn, because
+    a wait for the lock shifts the log's times.
     """
     jobs = list_backup_jobs(history, node)
     get_start = attrgetter("start_time")
@@ -178,7 +179,9 @@ def fetch_backups(
     for job in _list_long_backup_jobs(history, node):
         if job.start_time < start - DAY and job.overlaps(start, end):
             log = fetch_vzdump_logs(history.reader, [job])[job]
-            if log.may_have_stopped(lifetime.vm_id, start):
+            result = log.results.get(lifetime.vm_id)
+            is_long_over = result and result.end_time < start - DAY
+            if lifetime.vm_id in log.stopped_ids and not is_long_over:
                 tasks.append(job)
     return [task for task in tasks if task.overlaps(start, end)]
 

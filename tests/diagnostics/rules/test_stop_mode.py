@@ -140,3 +140,14 @@ def test_roots_shutdown_is_no_step_of_a_job_that_has_hung_for_days(ask):
     job = add_task_at(-96 * HOUR, "vzdump", "", ROOT, status=None)
     rollback = add_task_at(TURN + 60, "qmrollback", 100, ROOT)
     assert "WARNING: VM 100" not in ask(*go_off(TURN, 8), job, SHUTDOWN, rollback).text
+
+
+def test_roots_shutdown_days_after_the_vms_turn_is_no_step(ask):
+    log = [
+        "INFO: Starting Backup of VM 100 (qemu)",
+        STOP_LINE,
+        f"ERROR: Backup of VM 100 failed - {QM_ERROR}",
+        f"INFO: Failed at {format_log_time(START - 96 * HOUR + 60)}",
+    ]
+    job = add_task_at(-96 * HOUR, "vzdump", "", ROOT, status=None, log=log)
+    assert "WARNING: VM 100" not in ask(*go_off(TURN, 8), job, SHUTDOWN).text
