@@ -124,3 +124,21 @@ def test_a_name_does_not_revive_a_failure_from_before_the_nodes_tasks(
     answer = ask(*OFFLINE, NAMES, *history, tool="list_machines", name="vault")
     assert answer.data["total"] == 1
     assert ("WARNING: Backup of VM 401 (vault)" in answer.text) is is_reported
+
+
+def test_a_job_that_was_cached_before_the_outage_is_read_again(monkeypatch):
+    cluster = ChangingCluster(healthy_recording())
+    cluster.start(monkeypatch)
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(600)
+    cluster.change_to(healthy_recording(*OFFLINE, NAMES))
+    assert "vault" in [machine.name for machine in client.get_all_machines()]
+
+
+def test_the_job_with_the_most_unnamed_guests_is_asked_first(monkeypatch):
+    small = set_row("/cluster/backup", "id", "backup-nightly", vmid="401")
+    large = add_backup_job(NOW - HOUR, id="large", all=1)
+    second = set_resource("qemu/400", name=None)
+    requests = list_name_requests(monkeypatch, *OFFLINE, second, small, large)
+    assert requests[0].path == "/cluster/backup/large/included_volumes"

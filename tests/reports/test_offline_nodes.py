@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import add_rrd_gap
+from tests.support.events import START, add_rrd_gap
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import list_section, replay_state
@@ -96,3 +96,12 @@ def test_a_refused_start_says_whether_the_machine_fails_over(ask, state, advice)
     offline = set_resource("node/pve3", status="offline"), set_resource("qemu/401", hastate=state)
     answer = ask(*offline, tool="start_machine", vm_id=401, node="pve3")
     assert answer.text.endswith(f"Nothing was sent. Check the node's power. {advice}")
+
+
+def test_coarse_rrd_data_gives_a_range_for_the_loss_of_contact(ask):
+    rows = [
+        {"time": START + at} | ({"cpu": 0.1} if at <= 0 else {})
+        for at in range(-5 * HOUR, HOUR + 1, 1800)
+    ]
+    text = ask(PVE3_OFFLINE, set_response("/nodes/pve3/rrddata?timeframe=day", rows)).text
+    assert "Contact with pve3 was lost between 17:30 and 18:30" in text

@@ -45,13 +45,13 @@ def _may_have_disk(config: GuestConfig) -> bool:
 
 
 def fetch_earlier_failure(history: TaskHistory, vm: Machine) -> Task | None:
-    """Return the first of a VM's last failed restores in a row, if a backup ran between them."""
+    """Return the first of several unrepaired restore failures, if a backup ran between them."""
     lifetime = get_lifetime(history, vm)
     failures = [t for t in list_failed_restores(history, vm) if t in lifetime.current_tasks]
     if len(failures) < 2:
         return None
     first, last = failures[0], failures[-1]
-    backups = fetch_backups(history, lifetime, vm.node, first.end_time, last.start_time)
+    backups = fetch_backups(history, lifetime, first.node, first.end_time, last.start_time)
     return first if backups else None
 
 

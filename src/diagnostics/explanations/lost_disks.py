@@ -23,7 +23,7 @@ def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
     jobs = fetch_enabled_jobs(history.reader)
     if covered := [vm for vm in vms if any(job_includes_machine(job, vm) for job in jobs)]:
         sentences.append(
-            f"A backup job covers {join_machine_names(covered)}: "
+            f"{join_machine_names(covered)} {inflect(covered, 'is', 'are')} in a backup job, but "
             f"{inflect(covered, 'its', 'their')} later backups are empty, and can push the good "
             "ones out when the job prunes."
         )

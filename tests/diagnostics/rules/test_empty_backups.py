@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.backup_nights import LAST_NIGHT, PREVIOUS_NIGHT, backup_log_path
-from tests.support.events import add_task_at
+from tests.support.events import ROOT, add_task_at, forget_tasks_before
 from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.replay import load_recording
@@ -47,6 +47,9 @@ HARMLESS = {
     "it has a passed-through disk": set_response(CONFIG, {"scsi0": "/dev/sdb"}),
     "its disk is detached": set_response(CONFIG, UNUSED_DISK | {"ostype": "l26"}),
     "it has a PCI device": set_response(CONFIG, {"hostpci0": "0000:01:00.0"}),
+    "its disk is detached, and it has no OS type": set_response(
+        CONFIG, UNUSED_DISK | {"net0": "virtio,bridge=vmbr0"}
+    ),
     "it runs": set_machine("qemu/105", status="running"),
     "another restore is running": add_task_at(0, "qmrestore", 105, status=None),
     "it is a new VM with that ID": add_task_at(-HOUR, "qmcreate", 105),
@@ -129,3 +132,14 @@ def test_a_start_that_meets_the_lock_advises_only_waiting(monkeypatch, task_type
     answer, _ = run_scenario(scenario._replace(at=None), monkeypatch)
     assert f"{holder} holds the lock. Wait until" in answer.text
     assert "stop it" not in answer.text
+
+
+def test_the_warning_follows_a_vm_that_has_moved_unless_its_id_may_be_reused(ask):
+    state = (
+        add_task_at(-9 * DAY, "qmrestore", 105, node="pve2", status=ERROR),
+        add_task_at(-8 * DAY, "vzdump", "", ROOT, node="pve2"),
+        add_task_at(-7 * DAY, "qmrestore", 105, node="pve2", status=ERROR),
+        NO_DISKS,
+    )
+    assert "An earlier restore failed" in ask(*state).text
+    assert "has no disks" not in ask(*state, forget_tasks_before(-5 * DAY)).text

@@ -54,7 +54,12 @@ def test_a_guest_that_ignored_the_shutdown_was_not_stopped(monkeypatch):
 
 @pytest.mark.parametrize(
     ("error", "was_stopped"),
-    [(QM_ERROR, False), ("container did not stop", False), ("interrupted by signal", True)],
+    [
+        (QM_ERROR, False),
+        ("command '/root/hook.sh pre-stop stop 100' failed: exit code 1", False),
+        ("container did not stop", False),
+        ("interrupted by signal", True),
+    ],
 )
 def test_only_a_failure_after_the_shutdown_has_stopped_the_guest(ask, error, was_stopped):
     assert ("it was stopped for the backup" in ask(add_job(error), **LOOKUP).text) is was_stopped
@@ -83,11 +88,18 @@ def test_a_backup_that_left_a_vm_off_is_named(monkeypatch, position):
     ("version", "starts"),
     [
         (8, []),
+        (8, [fail_start(TURN + 10), add_task_at(TURN + 300, "qmresume", 100)]),
         (8, [fail_start(TURN + 600, ALICE)]),
         (8, [fail_start(TURN + HOUR)]),
         (9, [fail_start(TURN + 600)]),
     ],
-    ids=["no start", "a user's start", "a start after the job", "RRD data shows the run"],
+    ids=[
+        "no start",
+        "a resume",
+        "a user's start",
+        "a start after the job",
+        "RRD data shows the run",
+    ],
 )
 def test_a_vm_that_died_after_it_was_resumed_was_not_left_off(ask, version, starts):
     job = add_job("VM 100 not running", seconds=610)
@@ -151,3 +163,14 @@ def test_roots_shutdown_days_after_the_vms_turn_is_no_step(ask):
     ]
     job = add_task_at(-96 * HOUR, "vzdump", "", ROOT, status=None, log=log)
     assert "WARNING: VM 100" not in ask(*go_off(TURN, 8), job, SHUTDOWN).text
+
+
+def test_a_backup_whose_log_is_unread_is_not_said_to_have_left_a_vm_off(monkeypatch):
+    def lose_logs(recorded):
+        for path, response in recorded["before"].items():
+            if ":vzdump:" in path:
+                response["status"] = 596
+
+    text = replay_state(monkeypatch, "vm-backups/stop-mode-no-restart", 1, lose_logs).text
+    assert "WARNING: Start of VM 101 (app) failed" in text
+    assert LEFT_OFF not in text

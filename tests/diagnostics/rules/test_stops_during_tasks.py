@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.events import ROOT, START, add_task_at
-from tests.support.overrides import set_machine, set_resource, set_row
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, list_problems_of_vm, set_metrics_until
 from tests.support.tasks import DAY, HOUR
@@ -120,3 +120,26 @@ def test_a_backup_whose_log_is_unavailable_may_be_in_stop_mode(ask):
     assert "backups: no response in time" in answer.data["not_seen"]
     lookup = ask(*stop_during_backup(7 * HOUR, "stop"), lose_logs, tool="list_machines", name="100")
     assert "may start the guest again" in lookup.text
+
+
+@pytest.mark.parametrize(("age", "is_excused"), [(FIRST_HOUR, True), (2 * HOUR, False)])
+def test_a_task_other_than_a_backup_excuses_for_an_hour(ask, age, is_excused):
+    task = add_task_at(-age, "qmmove", 100, status=None)
+    answer = ask(*LONG_RUN, *set_metrics_until(-7 * HOUR, 8), task)
+    assert bool(list_stop_problems(answer)) is not is_excused
+
+
+@pytest.mark.parametrize(("status", "is_off"), [("OK", False), ("VM is locked (backup)", True)])
+def test_a_vm_is_not_called_off_just_after_a_start_that_worked(ask, status, is_off):
+    start = add_task_at(NOW - START - 10, "qmstart", 100, status=status)
+    state = *stop_during_backup(7 * HOUR), *set_qemu_status("prelaunch"), start
+    assert ("the guest is off" in ask(*state, tool="list_machines").text) is is_off
+
+
+def test_a_vm_that_is_off_during_its_backup_keeps_its_event_and_its_address_conflict(ask):
+    network = {"net0": "virtio=BC:24:11:00:00:53,bridge=vmbr0"}
+    configs = [set_response(f"/nodes/pve1/qemu/{n}/config?current=1", network) for n in (100, 103)]
+    state = *stop_during_backup(7 * HOUR), *set_qemu_status("prelaunch"), *configs
+    text = ask(*state, tool="list_machines", name="100").text
+    assert "VM 100 (web) stopped without a Proxmox task" in text
+    assert "Starting VM 100 (web) would cause an address conflict" in text
