@@ -82,11 +82,11 @@ def set_machine(name: str, /, **changes: Any) -> Override:
     return override
 
 
-def set_storage(name: str, **changes: Any) -> Override:
-    """Update a storage in all lists of the host "pve". The fields are those of the node's list."""
+def set_storage(name: str, node: str = "pve", **changes: Any) -> Override:
+    """Update a storage in all lists of a node. The fields are those of the node's list."""
     resource_fields = {"used": "disk", "total": "maxdisk", "type": "plugintype"}
     changes_by_path = {
-        "/nodes/pve/storage": changes,
+        f"/nodes/{node}/storage": changes,
         "/cluster/resources": {resource_fields.get(key, key): changes[key] for key in changes},
     }
 
@@ -94,7 +94,7 @@ def set_storage(name: str, **changes: Any) -> Override:
         for path, response in recorded["before"].items():
             if fields := changes_by_path.get(path.partition("?")[0]):
                 for row in response["data"]:
-                    if row.get("storage") == name:
+                    if row.get("storage") == name and row.get("node", node) == node:
                         row |= fields
 
     return override

@@ -25,6 +25,11 @@ def find_storage(answer, name):
     return next(row for row in answer.data["storages"] if row["storage"] == name)
 
 
+def count_nights(age):
+    """Count the nightly backups since that time. The last one was 8 hours ago."""
+    return (age + 16 * HOUR) // DAY
+
+
 def build_rows(figures_at, step, days):
     rows = []
     for end in range(NOW // step * step - days * DAY + step, NOW + 1, step):
@@ -35,18 +40,18 @@ def build_rows(figures_at, step, days):
     return rows
 
 
-def set_history(name, figures_at, step=STEPS[0], reserve=0):
+def set_history(name, figures_at, step=STEPS[0], reserve=0, node="pve"):
     """Set a storage's week and current figures. `figures_at` maps an age to GiB: (total, used)."""
     total, used = (int(figure * GIB) for figure in figures_at(0))
     free = max(total - used - int(reserve * GIB), 0)
     rows = build_rows(figures_at, step, 7)
     return [
-        set_response(f"/nodes/pve/storage/{name}/rrddata?timeframe=week", rows),
-        set_storage(name, total=total, used=used, avail=free),
+        set_response(f"/nodes/{node}/storage/{name}/rrddata?timeframe=week", rows),
+        set_storage(name, node=node, total=total, used=used, avail=free),
     ]
 
 
-def set_month(name, figures_at, step, days=30):
+def set_month(name, figures_at, step, days=30, node="pve"):
     """Set a storage's month. `step` is that of the week's rows."""
     rows = build_rows(figures_at, MONTH_STEP_BY_STEP[step], days)
-    return set_response(f"/nodes/pve/storage/{name}/rrddata?timeframe=month", rows)
+    return set_response(f"/nodes/{node}/storage/{name}/rrddata?timeframe=month", rows)

@@ -240,13 +240,17 @@ class ZfsPoolUsage(NamedTuple):
     fullness: float
 
 
-def fetch_nearly_full_zfs_pools(
-    reader: ClusterReader, nodes: Collection[str]
-) -> Iterator[ZfsPoolUsage]:
+def fetch_zfs_pool_usages(reader: ClusterReader, nodes: Collection[str]) -> Iterator[ZfsPoolUsage]:
     for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes):
         fullness = share(parse_int(row.get("alloc")), parse_int(row.get("size")))
-        if fullness >= ZFS_POOL_NOTICE_RATIO:
-            yield ZfsPoolUsage(node, sanitize(row.get("name")), fullness)
+        yield ZfsPoolUsage(node, sanitize(row.get("name")), fullness)
+
+
+def fetch_nearly_full_zfs_pools(
+    reader: ClusterReader, nodes: Collection[str]
+) -> list[ZfsPoolUsage]:
+    pools = fetch_zfs_pool_usages(reader, nodes)
+    return [pool for pool in pools if pool.fullness >= ZFS_POOL_NOTICE_RATIO]
 
 
 def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:

@@ -9,6 +9,7 @@ Known limits:
   month. A slight speed-up can take a few days to show, and a large daily swing can pass for one.
 """
 
+from collections.abc import Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
@@ -29,11 +30,15 @@ SPEED_UP_FACTOR = 1.25
 
 
 class Surge(NamedTuple):
-    """The bytes by which a storage grew on each of two days, and the bytes that are free now."""
+    """The bytes by which a storage grew on each of two days, and the bytes that are free now.
+
+    Without `is_own`, the figures are the loss of its free space, whatever took it.
+    """
 
     last_day: float
     day_before: float
     free: int
+    is_own: bool = True
 
 
 def find_surge(history: History, storage: Storage, now: float) -> Surge | None:
@@ -43,7 +48,7 @@ def find_surge(history: History, storage: Storage, now: float) -> Surge | None:
     """
     if storage.type == "lvm":  # thick LVM may be wholly allocated
         return None
-    usages = _find_past_usages(history, (2, 1.5, 1, 0.5, 0))
+    usages = find_past_usages(history, (2, 1.5, 1, 0.5, 0))
     if not usages or history[-1].time < now - MAX_ROW_AGE:
         return None
     first, before_midpoint, midpoint, after_midpoint, last = usages
@@ -66,7 +71,22 @@ def forecast_days_left(history: History, free: float) -> int | None:
     used. Returns None if the growth was not steady, or if the space will last for more than a year.
     """
     rate = max(_calculate_steady_growth_rate(history, days) for days in TREND_DAYS)
-    return int(free / rate) if rate * FORECAST_HORIZON_DAYS > free else None
+    return calculate_days_left(free, rate)
+
+
+def calculate_days_left(free: float, daily_loss: float) -> int | None:
+    """Return the days for which the free space lasts, or None if that is more than a year."""
+    return int(free / daily_loss) if daily_loss * FORECAST_HORIZON_DAYS > free else None
+
+
+def measure_daily_growth(history: History) -> float | None:
+    """Return the higher of the two rates in `forecast_days_left`, steady or not, if it is known."""
+    rates = [
+        (usages[1] - usages[0]) / days
+        for days in TREND_DAYS
+        if (usages := find_past_usages(history, (days, 0)))
+    ]
+    return max(rates, default=None)
 
 
 def _calculate_steady_growth_rate(history: History, days: int) -> float:
@@ -74,7 +94,7 @@ def _calculate_steady_growth_rate(history: History, days: int) -> float:
 
     Returns 0 if the growth was not steady.
     """
-    if not (usages := _find_past_usages(history, (days, days / 2, 0))):
+    if not (usages := find_past_usages(history, (days, days / 2, 0))):
         return 0
     first, midpoint, last = usages
     growth = last - first
@@ -83,7 +103,7 @@ def _calculate_steady_growth_rate(history: History, days: int) -> float:
     return growth / days if growth / 5 < midpoint - first < growth * 4 / 5 else 0
 
 
-def _find_past_usages(history: History, days_ago: tuple[float, ...]) -> list[float]:
+def find_past_usages(history: History, days_ago: Sequence[float]) -> list[float]:
     """Return the usage at these days before the last row, or [] if the history begins later."""
     if not history or history[0].time > history[-1].time - max(days_ago) * DAY:
         return []
@@ -109,7 +129,7 @@ def is_harmless_cycle(week: History, month: History, current: Measurement) -> bo
     ]
     # Smaller falls, such as a nightly pruning, do not undo the growth.
     min_fall = max((max(recent) - min(recent)) / 2, STEADY_CHANGE_RATIO * current.total)
-    if any(_measure_largest_fall(usages) < min_fall for usages in weeks):
+    if any(measure_largest_fall(usages) < min_fall for usages in weeks):
         return False
     if _has_sped_up(week, month, current):
         return False
@@ -128,9 +148,9 @@ def _has_sped_up(week: History, month: History, current: Measurement) -> bool:
     return usages[-1] - min(usages) > limit
 
 
-def _measure_largest_fall(usages: list[float]) -> float:
-    peaks = accumulate(usages, max)
-    return max((peak - used for peak, used in zip(peaks, usages, strict=True)), default=0)
+def measure_largest_fall(values: list[float]) -> float:
+    peaks = accumulate(values, max)
+    return max((peak - value for peak, value in zip(peaks, values, strict=True)), default=0)
 
 
 def _find_usage_a_week_ago(week: History, month: History, now: float) -> float:

@@ -20,7 +20,7 @@ from ...transport.storage_config import DEFAULT_STORAGE, STORAGE_CONFIGS, parse_
 from ...transport.values import parse_int
 from ..ceph.ceph import CEPH_POOLS, fetch_ceph_host
 from ..ceph.storages import CEPH_TYPES, fetch_ceph_pools_by_storage
-from ..disks.disks import ZFS_POOLS
+from ..disks.disks import ZFS_POOLS, ZfsPoolUsage
 from ..parsing import parse_node
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
@@ -126,6 +126,26 @@ def fetch_storages_with_shared_free_space(
     return result
 
 
+def list_possible_sharers(storage: Storage, storages: list[Storage]) -> list[Storage]:
+    """Return the other `storages` whose type and figures allow that they share the free space.
+
+    This needs no request. Directories on the same file system are not included.
+    """
+    others = (other for other in storages if other.storage != storage.storage)
+    if storage.type in CEPH_TYPES:  # the free space of a pool depends on its number of copies
+        return [other for other in others if other.type in CEPH_TYPES]
+    if storage.type == "pbs":
+        free = get_free_space(storage)
+        servers = (other for other in others if other.type == "pbs")
+        return [s for s in servers if abs(get_free_space(s) - free) <= MAX_FREE_SPACE_DRIFT]
+    return [
+        other
+        for other in others
+        if {storage.type, other.type} <= ZFS_STORAGE_TYPES and _has_same_free_space(storage, other)
+        if _identify_file_system(other) != _identify_file_system(storage)
+    ]
+
+
 def fetch_sharers(
     reader: ClusterReader, storage: Storage, storages: list[Storage]
 ) -> list[Storage]:
@@ -165,6 +185,13 @@ def _fetch_zfs_sharers(
     if not (others and (pool := fetch_zfs_pool_name(reader, storage, storages))):
         return []
     return [other for other in others if fetch_zfs_pool_name(reader, other, storages) == pool]
+
+
+def fetch_pool_members(
+    reader: ClusterReader, pool: ZfsPoolUsage, storages: list[Storage]
+) -> list[Storage]:
+    local = [storage for storage in storages if storage.nodes == [pool.node]]
+    return [s for s in local if fetch_zfs_pool_name(reader, s, local) == pool.name]
 
 
 def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:

@@ -2,7 +2,8 @@
 
 - A storage gets a notice if it will be full within 30 days, and a warning within 7 days or at 90%
   (except thick LVM). It is critical if it can hold guest disks and has no room left.
-- A storage that grew on each of the last two days by more than is free counts as full within a day.
+- A storage that lost more free space on each of the last two days than it has left counts as full
+  within a day.
 - A root disk gets a warning at 90%. It is critical at 99.5%, or with no room left.
 - A ZFS pool gets a notice at 85% allocated, and a warning at 90%. For a pool without a storage, the
   finding gives only the usage and the next step.
@@ -13,25 +14,21 @@ quotas. A forecast for a pool's root dataset also appears for the containers tha
 pool.
 """
 
-import math
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from ...cluster.ceph.storages import CEPH_TYPES
 from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
 from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
-from ...cluster.storage.forecasts import TREND_MIN_USAGE_RATIO, fetch_forecasts
-from ...cluster.storage.growth import FORECAST_NOTICE_DAYS, Surge
+from ...cluster.storage.forecasts import Forecast
+from ...cluster.storage.growth import Surge
 from ...cluster.storage.shared_space import (
     ROOT_DISK,
     ROOT_POOL,
     build_root_disk,
-    fetch_sharers,
+    fetch_pool_members,
     fetch_zfs_pool_name,
-    group_by_file_system,
-    is_on_root_disk,
     probe_fits_in_pool,
 )
 from ...cluster.storage.storages import (
@@ -61,23 +58,14 @@ from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAG
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_usage_trend
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
+from .shortages import Shortage, fetch_shortages
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
-CRITICAL_ROOT_DISK_RATIO = 0.995
-FORECAST_WARNING_DAYS = 7
 MAX_MACHINES_LISTED = 3
 NO_GUEST_DISKS = "It holds no guest disks."
-
-
-class Shortage(NamedTuple):
-    """Storages that share a space which is nearly full or filling up. The first is the fullest."""
-
-    severity: Severity
-    storages: list[Storage]
-    surge: Surge | None  # of the first storage
-
-    def concerns(self, storages: list[Storage]) -> bool:
-        return not set(list_node_storages(storages)).isdisjoint(list_node_storages(self.storages))
+UNREADABLE_STORAGE_ADVICE = (
+    "Its status could not be read, so check that its server or disk works before using it."
+)
 
 
 def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
@@ -91,16 +79,16 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     if context.is_cluster_wide:
         _record_unknown_sizes(reader, storages)
     storages += list(_find_full_root_disks(context, storages))
-    shortages = list(_fetch_shortages(context, storages))
+    shortages = list(fetch_shortages(reader, context.online, storages))
     for pool in fetch_nearly_full_zfs_pools(reader, context.online):
-        members = _fetch_pool_members(reader, pool, storages)
+        members = fetch_pool_members(reader, pool, storages)
         in_pool = [shortage for shortage in shortages if shortage.concerns(members)]
         shortages = [shortage for shortage in shortages if shortage not in in_pool]
         finding = _build_pool_finding(context, pool, members, in_pool)
         yield finding._replace(suspects=_fetch_possible_members(reader, pool, members, storages))
     for shortage in shortages:
         if not _probe_on_failed_thin_pool(reader, shortage.storages[0]):
-            yield _build_storage_finding(context, shortage)
+            yield _build_storage_finding(context, shortage, storages)
 
 
 def _probe_on_failed_thin_pool(reader: ClusterReader, storage: Storage) -> bool:
@@ -119,91 +107,11 @@ def _record_unknown_sizes(reader: ClusterReader, storages: list[Storage]) -> Non
             reader.gaps.add(subject, "Proxmox does not report its size")
 
 
-def _fetch_shortages(context: RuleContext, all_storages: list[Storage]) -> Iterator[Shortage]:
-    reader = context.reader
-    online = set(context.online)
-    storages = [
-        storage
-        for storage in all_storages
-        if storage.fullness >= TREND_MIN_USAGE_RATIO and not online.isdisjoint(storage.nodes)
-    ]
-    forecasts = fetch_forecasts(reader, storages, shows_every_date=False)
-    storages = [forecast.storage for forecast in forecasts]
-    for group in _fetch_groups_sharing_space(reader, storages, all_storages):
-        if (severity := _choose_severity(group)) is not None:
-            surge = next(forecast.surge for forecast in forecasts if forecast.storage is group[0])
-            root_disk = _find_endangered_root_disk(reader, group, storages)
-            yield Shortage(severity, [*group, *root_disk], surge)
-
-
-def _find_endangered_root_disk(
-    reader: ClusterReader, group: list[Storage], storages: list[Storage]
-) -> Iterator[Storage]:
-    """Yield the root disk if a group will fill it within a day, and does not include it yet."""
-    first = group[0]
-    if first.full_in_days == 0 and not any(storage.storage == ROOT_DISK for storage in group):
-        node = reader.nodes[first.nodes[0]]
-        if is_on_root_disk(first, node, storages):
-            yield build_root_disk(node, storages)
-
-
-def _fetch_groups_sharing_space(
-    reader: ClusterReader, storages: list[Storage], all_storages: list[Storage]
-) -> Iterator[list[Storage]]:
-    """Group the storages so that each full space is reported once, for its group's first storage.
-
-    A node measures its storages in turn, so those that share their space may or may not look like
-    one file system. Of several such groups, the fullest stands for the others.
-    """
-    reported: set[tuple[str, str]] = set()
-    # A storage that is new, or has moved to this file system, lacks the history for a forecast.
-    storages = sorted(storages, key=_rank_by_forecast)
-    for group in sorted(group_by_file_system(storages), key=lambda group: _rank_by_usage(group[0])):
-        first = group[0]
-        if not first.is_full:
-            yield group
-        elif not reported.issuperset(list_node_storages(group)):
-            sharers = sorted(fetch_sharers(reader, first, all_storages), key=_rank_by_usage)
-            reported.update(list_node_storages(sharers))
-            sharer_names = {storage.storage for storage in sharers}
-            others = [storage for storage in group[1:] if storage.storage not in sharer_names]
-            yield [first, *sharers, *others]
-
-
-def _choose_severity(group: list[Storage]) -> Severity | None:
-    """Return how serious the usage of a shared space is, or None if it is no problem."""
-    first = group[0]
-    if any(s.storage == ROOT_DISK and s.fullness >= CRITICAL_ROOT_DISK_RATIO for s in group):
-        return Severity.CRITICAL
-    if any(s.storage == ROOT_DISK or holds_guest_disks(s) for s in filter(has_run_out, group)):
-        return Severity.CRITICAL
-    if first.is_full:
-        return Severity.WARNING
-    if first.full_in_days is None or first.full_in_days > FORECAST_NOTICE_DAYS:
-        return None
-    return Severity.WARNING if first.full_in_days <= FORECAST_WARNING_DAYS else Severity.NOTICE
-
-
-def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
-    return -round(storage.fullness, 2), -(storage.used or 0), storage.storage
-
-
-def _rank_by_forecast(storage: Storage) -> float:
-    return math.inf if storage.full_in_days is None else storage.full_in_days
-
-
 def _find_full_root_disks(context: RuleContext, storages: list[Storage]) -> Iterator[Storage]:
     for name in context.online:
         root_disk = build_root_disk(context.reader.nodes[name], storages, context.is_storage_list)
         if root_disk.is_full:
             yield root_disk
-
-
-def _fetch_pool_members(
-    reader: ClusterReader, pool: ZfsPoolUsage, storages: list[Storage]
-) -> list[Storage]:
-    local = [storage for storage in storages if storage.nodes == [pool.node]]
-    return [s for s in local if fetch_zfs_pool_name(reader, s, local) == pool.name]
 
 
 def _fetch_possible_members(
@@ -232,10 +140,10 @@ def _build_pool_finding(
         sentences.append(describe_effects(with_room))
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
-        sentences += [_describe_usage(group), *_describe_surge(shortage.surge)]
+        sentences += [_describe_usage(group), *_describe_forecast(shortage.forecast)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, group[0].storage))
-        sentences += _explain_contents(context, group)
+        sentences += _explain_contents(context, group, shortage.forecast)
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
@@ -253,26 +161,34 @@ def _add_root_disk(pool: ZfsPoolUsage, members: list[Storage]) -> list[Storage]:
     return members
 
 
-def _build_storage_finding(context: RuleContext, shortage: Shortage) -> Finding:
-    severity, group, surge = shortage
+def _build_storage_finding(
+    context: RuleContext, shortage: Shortage, all_storages: list[Storage]
+) -> Finding:
+    severity, group, forecast = shortage
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
     is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
-        *_describe_surge(surge),
+        *_describe_forecast(forecast),
         describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
-        *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group)),
-        _explain_next_step(context, group),
+        *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group, forecast)),
+        _explain_next_step(context, shortage, all_storages),
     ]
     return Finding(severity, " ".join(sentences), storages=storages)
 
 
-def _explain_next_step(context: RuleContext, group: list[Storage]) -> str:
-    """Do not advise du in a directory that may be on a dead mount."""
+def _explain_next_step(
+    context: RuleContext, shortage: Shortage, all_storages: list[Storage]
+) -> str:
+    """Do not advise du in a directory that may be on a dead mount, or that is not what grows."""
+    _, group, forecast = shortage
+    first = group[0]
     mounts = [s for status in context.fetch_storage_statuses() for s in status.mounts]
-    if set(list_node_storages(mounts)).isdisjoint(list_node_storages(group[:1])):
-        return advise_on_space(group, _probe_can_be_trimmed(context, group))
-    return "Its status could not be read, so check that its server or disk works before using it."
+    if not set(list_node_storages(mounts)).isdisjoint(list_node_storages([first])):
+        return UNREADABLE_STORAGE_ADVICE
+    if forecast.is_filled_by_others and fetch_zfs_pool_name(context.reader, first, all_storages):
+        return ZFS_ADVICE.format(node=first.nodes[0])
+    return advise_on_space(group, _probe_can_be_trimmed(context, group))
 
 
 def _probe_can_be_trimmed(context: RuleContext, group: list[Storage]) -> bool:
@@ -341,13 +257,13 @@ def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
     return [first, *(storage for storage in others if storage.is_full)]
 
 
-def _explain_contents(context: RuleContext, group: list[Storage]) -> list[str]:
+def _explain_contents(context: RuleContext, group: list[Storage], forecast: Forecast) -> list[str]:
     """Say what a space holds.
 
-    The largest disks are named if it is nearly full, and by list_storage also if it is filling up,
-    because naming them takes a request for each machine.
+    The largest disks are named if it is nearly full, and by list_storage also if its own usage
+    fills it up, because naming them takes a request for each machine.
     """
-    if not (group[0].is_full or context.is_storage_list):
+    if not (group[0].is_full or (context.is_storage_list and not forecast.is_filled_by_others)):
         return []
     holders = _omit_mere_sharers(group) if _find_zfs_storage(group) else group
     return _explain_space_usage(context, holders)
@@ -370,18 +286,36 @@ def _describe_usage(group: list[Storage]) -> str:
         f"storage {quote(storage.storage)}" if storage.type else "the root disk"
         for storage in others
     )
-    space = "free space" if first.type in CEPH_TYPES or _find_zfs_storage(group) else "file system"
+    space = "file system" if _is_one_file_system(group) else "free space"
     return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
 
 
-def _describe_surge(surge: Surge | None) -> Iterator[str]:
-    """Give the figures of a space that will not last another day like the last two."""
-    if surge:
+def _is_one_file_system(group: list[Storage]) -> bool:
+    """Directories of different sizes are different datasets of a ZFS pool."""
+    if group[0].type in CEPH_TYPES or _find_zfs_storage(group):
+        return False
+    return len({storage.total for storage in group if storage.type == "dir"}) <= 1
+
+
+def _describe_forecast(forecast: Forecast) -> Iterator[str]:
+    if forecast.surge:
+        yield _describe_surge(forecast.surge)
+    if forecast.is_filled_by_others:
         yield (
-            f"It grew by {format_bytes(surge.last_day)} in the last 24 hours and by "
-            f"{format_bytes(surge.day_before)} in the 24 hours before, and has only "
-            f"{format_bytes(surge.free)} free."
+            f"The usage of {quote(forecast.storage.storage)} itself has not grown enough to "
+            "explain this forecast: something else is taking the free space."
         )
+
+
+def _describe_surge(surge: Surge) -> str:
+    """Give the figures of a space that will not last another day like the last two."""
+    amounts = (
+        f"by {format_bytes(surge.last_day)} in the last 24 hours and "
+        f"by {format_bytes(surge.day_before)} in the 24 hours before"
+    )
+    if surge.is_own:
+        return f"It grew {amounts}, and has only {format_bytes(surge.free)} free."
+    return f"Its free space fell {amounts}, and is now only {format_bytes(surge.free)}."
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:

@@ -102,7 +102,7 @@ def _probe_all_pools_usable(context: RuleContext) -> bool:
     storages = fetch_node_storages(reader, nodes, context.storage_endpoint)
     if any(storage.type == "zfspool" and storage.active is False for storage in storages):
         return False
-    return not any(fetch_nearly_full_zfs_pools(reader, nodes))
+    return not fetch_nearly_full_zfs_pools(reader, nodes)
 
 
 def _describe_pool_problem(pool: ZfsPool) -> str:

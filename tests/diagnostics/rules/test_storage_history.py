@@ -14,6 +14,7 @@ from tests.support.storage_series import (
     GIB,
     STATE,
     STEPS,
+    count_nights,
     find_storage,
     list_space_problems,
     replay_host,
@@ -130,7 +131,6 @@ def test_a_new_disk_that_was_fuller_is_no_growth(replay):
 @pytest.mark.parametrize(
     ("storage_type", "figures_at"),
     [
-        ("dir", lambda age: (100 + 20 * age / DAY, 60 - 2 * age / DAY)),
         ("nfs", lambda age: (400 if age > 5 * HOUR else 100, 60 - 2 * age / DAY)),
         ("lvmthin", lambda age: (70 if age > 5 * HOUR else 100, 60 - 2 * age / DAY)),
         (
@@ -139,7 +139,6 @@ def test_a_new_disk_that_was_fuller_is_no_growth(replay):
         ),
     ],
     ids=[
-        "a directory on ZFS",
         "a share on a pool that filled up",
         "an enlarged pool",
         "a ZFS pool",
@@ -150,9 +149,9 @@ def test_a_changing_size_alone_keeps_the_forecast(replay, storage_type, figures_
     assert find_storage(replay(*overrides, tool="list_storage"), "usb")["full_in_days"] in (19, 20)
 
 
-def count_nights(age):
-    """Count the nightly backups since that time. The last one was 8 hours ago."""
-    return (age + 16 * HOUR) // DAY
+def test_a_directory_on_zfs_keeps_its_history_while_its_size_shrinks(replay):
+    history = set_history("usb", lambda age: (100 + 20 * age / DAY, 60 - 2 * age / DAY))
+    assert find_storage(replay(*history, tool="list_storage"), "usb")["full_in_days"] == 1
 
 
 @pytest.mark.parametrize("step", STEPS)
@@ -180,11 +179,13 @@ def share_a_filling_pool(age):
 
 
 @pytest.mark.parametrize("step", STEPS)
-@pytest.mark.parametrize("figures_at", [enlarge_and_fill, share_a_filling_pool])
-def test_a_jump_in_size_with_more_data_keeps_the_warning(replay, figures_at, step):
+@pytest.mark.parametrize(
+    ("figures_at", "when"), [(enlarge_and_fill, "in about"), (share_a_filling_pool, "within a day")]
+)
+def test_a_jump_in_size_with_more_data_keeps_the_warning(replay, figures_at, when, step):
     (problem,) = list_space_problems(replay(*set_history("usb", figures_at, step)))
     assert problem.startswith('WARNING: Storage "usb"')
-    assert "will be full in about" in problem
+    assert f"will be full {when}" in problem
 
 
 @pytest.mark.parametrize("step", STEPS)

@@ -141,8 +141,14 @@ def test_a_backup_before_the_pruning_is_steady(list_storage):
     assert find_storage(answer, "local-lvm")["past_usage"] is None
 
 
-def test_a_share_whose_size_shrinks_is_not_steady(list_storage):
+def test_a_share_whose_size_keeps_shrinking_has_a_date(list_storage):
     answer = list_storage(lambda _: 700, size_at=lambda age: 790 + 60 * ((age + 8 * HOUR) // DAY))
+    assert "90.0 GiB free, full in about 1 day" in find_row(answer)
+    assert find_storage(answer, "local-lvm")["usage_trend"] == "growing"
+
+
+def test_a_share_whose_size_has_shrunk_once_is_not_steady(list_storage):
+    answer = list_storage(lambda _: 700, size_at=lambda age: 1210 if age > 3 * DAY else 790)
     assert "90.0 GiB free, usage was 58% (510.0 GiB free) a week ago" in find_row(answer)
     assert find_storage(answer, "local-lvm")["usage_trend"] == "irregular"
 

@@ -1,0 +1,141 @@
+"""Find the spaces that are nearly full or filling up, for the rule in `storages`.
+
+A storage is judged once it is half full, or once its ZFS pool is half allocated. The storages that
+share its space belong to the same shortage, however little they hold.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ...cluster.disks.disks import fetch_zfs_pool_usages
+from ...cluster.storage.forecasts import (
+    TREND_MIN_USAGE_RATIO,
+    Forecast,
+    fetch_forecasts,
+    prefetch_histories,
+    rank_by_date,
+)
+from ...cluster.storage.growth import FORECAST_NOTICE_DAYS
+from ...cluster.storage.shared_space import (
+    ROOT_DISK,
+    build_root_disk,
+    fetch_pool_members,
+    fetch_sharers,
+    group_by_file_system,
+    list_possible_sharers,
+    shares_root_disk,
+)
+from ...cluster.storage.storages import has_run_out, holds_guest_disks, list_node_storages
+from ...models import Storage
+from ...transport.reader import ClusterReader
+from .base import Severity
+
+CRITICAL_ROOT_DISK_RATIO = 0.995
+FORECAST_WARNING_DAYS = 7
+
+
+class Shortage(NamedTuple):
+    """Storages that share a space which is nearly full or filling up. The first is the fullest."""
+
+    severity: Severity
+    storages: list[Storage]
+    forecast: Forecast  # of the first storage
+
+    def concerns(self, storages: list[Storage]) -> bool:
+        return _overlap(storages, self.storages)
+
+
+def fetch_shortages(
+    reader: ClusterReader, nodes: list[str], all_storages: list[Storage]
+) -> Iterator[Shortage]:
+    """Yield the shortages on these nodes, which must be online."""
+    judged = _fetch_judged_storages(reader, nodes, all_storages)
+    relevant = [s for s in all_storages if s in judged or list_possible_sharers(s, judged)]
+    forecasts = fetch_forecasts(reader, relevant, shows_every_date=False)
+    storages = [forecast.storage for forecast in forecasts if _overlap([forecast.storage], judged)]
+    for group in _fetch_groups_sharing_space(reader, storages, all_storages):
+        if (severity := _choose_severity(group)) is not None:
+            forecast = next(forecast for forecast in forecasts if forecast.storage is group[0])
+            root_disk = _find_endangered_root_disk(reader, group, relevant)
+            yield Shortage(severity, [*group, *root_disk], forecast)
+
+
+def _fetch_judged_storages(
+    reader: ClusterReader, nodes: list[str], storages: list[Storage]
+) -> list[Storage]:
+    judged = [
+        storage
+        for storage in storages
+        if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(nodes).isdisjoint(storage.nodes)
+    ]
+    prefetch_histories(reader, judged)  # the list of pools can take seconds
+    for pool in fetch_zfs_pool_usages(reader, nodes):
+        if pool.fullness >= TREND_MIN_USAGE_RATIO:
+            judged += fetch_pool_members(reader, pool, storages)
+    return judged
+
+
+def _overlap(first: list[Storage], second: list[Storage]) -> bool:
+    return not set(list_node_storages(first)).isdisjoint(list_node_storages(second))
+
+
+def _find_endangered_root_disk(
+    reader: ClusterReader, group: list[Storage], storages: list[Storage]
+) -> Iterator[Storage]:
+    """Yield the root disk if a group will fill it within a day, and does not include it yet."""
+    first = group[0]
+    if first.full_in_days == 0 and not any(storage.storage == ROOT_DISK for storage in group):
+        node = reader.nodes[first.nodes[0]]
+        if any(shares_root_disk(storage, node, storages) for storage in group):
+            yield build_root_disk(node, storages)
+
+
+def _fetch_groups_sharing_space(
+    reader: ClusterReader, storages: list[Storage], all_storages: list[Storage]
+) -> Iterator[list[Storage]]:
+    """Group the storages so that each space is reported once, for its group's first storage.
+
+    A node measures its storages in turn, so those that share their space may or may not look like
+    one file system. Of several such groups, the fullest stands for the others.
+    """
+    reported: set[tuple[str, str]] = set()
+    # A storage that is new, or has moved to this file system, lacks the history for a forecast.
+    storages = sorted(storages, key=rank_by_date)
+    for group in sorted(group_by_file_system(storages), key=lambda group: _rank_by_usage(group[0])):
+        if reported.issuperset(list_node_storages(group)):
+            continue
+        first, *others = group
+        sharers = _fetch_sharers_for_finding(reader, group, all_storages)
+        reported.update(list_node_storages(sharers))
+        yield [first, *sharers, *(other for other in others if not _overlap([other], sharers))]
+
+
+def _fetch_sharers_for_finding(
+    reader: ClusterReader, group: list[Storage], all_storages: list[Storage]
+) -> list[Storage]:
+    """Return the sharers of a file system, fullest first, if a finding would name them."""
+    first = group[0]
+    may_have_more = any(
+        not _overlap([other], group) for other in list_possible_sharers(first, all_storages)
+    )
+    if first.is_full or (may_have_more and rank_by_date(first) <= FORECAST_NOTICE_DAYS):
+        return sorted(fetch_sharers(reader, first, all_storages), key=_rank_by_usage)
+    return []
+
+
+def _choose_severity(group: list[Storage]) -> Severity | None:
+    """Return how serious the usage of a shared space is, or None if it is no problem."""
+    first = group[0]
+    if any(s.storage == ROOT_DISK and s.fullness >= CRITICAL_ROOT_DISK_RATIO for s in group):
+        return Severity.CRITICAL
+    if any(s.storage == ROOT_DISK or holds_guest_disks(s) for s in filter(has_run_out, group)):
+        return Severity.CRITICAL
+    if first.is_full:
+        return Severity.WARNING
+    if first.full_in_days is None or first.full_in_days > FORECAST_NOTICE_DAYS:
+        return None
+    return Severity.WARNING if first.full_in_days <= FORECAST_WARNING_DAYS else Severity.NOTICE
+
+
+def _rank_by_usage(storage: Storage) -> tuple[float, int, str]:
+    return -round(storage.fullness, 2), -(storage.used or 0), storage.storage

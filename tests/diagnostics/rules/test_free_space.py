@@ -1,0 +1,355 @@
+"""Test the forecast for storages whose free space other data can take.
+
+The states change the figures of the real hosts in tests/recordings. Sizes are in GiB, and a
+function such as `free_at` maps an age in seconds to a size.
+"""
+
+import pytest
+
+from tests.support.overrides import set_response, set_row
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.storage_series import (
+    GIB,
+    NOW,
+    STEPS,
+    count_nights,
+    find_storage,
+    list_space_problems,
+    replay_host,
+    set_history,
+    set_month,
+)
+from tests.support.tasks import DAY, HOUR
+from tests.support.transcripts import run_scenario
+
+WEEK = 7 * DAY
+OTHER_DATA = "itself has not grown enough to explain this forecast"
+ZFS_ADVICE = "Run zfs list -o space on pve to see what uses the space."
+
+
+@pytest.fixture(params=STEPS, ids=["version 9", "version 8"])
+def step(request):
+    return request.param
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    def replay(*overrides, state="zfs/healthy", tool="list_infrastructure", **arguments):
+        tool = "list_machines" if arguments else tool
+        return replay_state(monkeypatch, state, -1, set_clock, *overrides, tool=tool, **arguments)
+
+    return replay
+
+
+def set_clock(recorded):
+    recorded["now"] = NOW
+
+
+def share_space(free_at, usages, step, node="pve"):
+    """Give storages the same free space. `usages` has the function `used_at` of each storage."""
+    overrides = []
+    for name, used_at in usages.items():
+
+        def figures_at(age, used_at=used_at):
+            return used_at(age) + free_at(age), used_at(age)
+
+        overrides += set_history(name, figures_at, step, node=node)
+        overrides.append(set_month(name, figures_at, step, node=node))
+    return overrides
+
+
+def allocate(pool, percent, size=4000):
+    return set_row(
+        "/nodes/pve/disks/zfs", "name", pool, size=size * GIB, alloc=size * percent * GIB // 100
+    )
+
+
+def guest_disks_at(age):
+    return 560 - 0.7 * age / DAY
+
+
+def fill_rpool(step, backups_at=lambda _: 170, media_at=lambda _: 0, free=200):
+    """Share rpool between "local", "local-zfs" and a dataset that is no storage."""
+
+    def free_at(age):
+        parts = guest_disks_at, backups_at, media_at
+        return free + sum(used_at(0) - used_at(age) for used_at in parts)
+
+    usages = {"local": backups_at, "local-zfs": guest_disks_at}
+    return [allocate("rpool", 78), *share_space(free_at, usages, step)]
+
+
+def grow_nightly(by, to=0):
+    return lambda age: to - by * count_nights(age)
+
+
+def find_dates(answer, *names):
+    return {find_storage(answer, name)["full_in_days"] for name in names or ("local", "local-zfs")}
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"name": "100"}], ids=str)
+def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
+    answer = replay(*fill_rpool(step, grow_nightly(20, 170)), **call)
+    (problem,) = list_space_problems(answer)
+    assert problem == (
+        'NOTICE: Storage "local-zfs" on pve is 74% full and will be full in about 9 days at its '
+        'recent rate. It shares its free space with storage "local". The usage of "local-zfs" '
+        f"{OTHER_DATA}: something else is taking the free space. When its space runs out, backups "
+        'to storage "local" will fail, and containers, sparse disks and new snapshots will have no '
+        f"room (reserved disks can still write). {ZFS_ADVICE}"
+    )
+
+
+def test_the_storages_of_a_pool_show_the_same_date(replay, step):
+    answer = replay(*fill_rpool(step, grow_nightly(20, 170)), tool="list_storage")
+    assert find_dates(answer) == {9}
+
+
+def test_a_machine_on_another_pool_has_no_finding(replay, step):
+    assert not list_space_problems(replay(*fill_rpool(step, grow_nightly(20, 170)), name="101"))
+
+
+def test_a_dataset_that_is_no_storage_gives_one_warning(replay, step):
+    answer = replay(*fill_rpool(step, media_at=grow_nightly(40)), tool="list_storage")
+    (problem,) = list_space_problems(answer)
+    assert problem.startswith('WARNING: Storage "local-zfs" on pve is 74% full and will be full in')
+    assert OTHER_DATA in problem
+    assert "Largest disks" not in problem
+    assert find_dates(answer) == {4}
+
+
+def test_a_nearly_full_pool_includes_the_forecast_once(replay, step):
+    answer = replay(*fill_rpool(step, media_at=grow_nightly(40)), allocate("rpool", 86))
+    (problem,) = (line for line in list_section(answer, "Problems") if "full" in line)
+    assert problem.startswith('WARNING: ZFS pool "rpool" on pve is 86% full.')
+    assert problem.count("in about 4 days") == problem.count(OTHER_DATA) == 1
+
+
+def fill_ceph(step, vm_disks, cephfs_at):
+    usages = {"vmpool": lambda age: vm_disks - 1.4 * age / DAY, "cephfs": cephfs_at}
+
+    def free_at(age):
+        return 465 + sum(used_at(0) - used_at(age) for used_at in usages.values())
+
+    return [o for n in (1, 2, 3) for o in share_space(free_at, usages, step, node=f"pve{n}")]
+
+
+def test_a_full_ceph_pool_and_the_one_that_grows_give_one_warning(replay, step):
+    state = fill_ceph(step, 4700, grow_nightly(46, 1140))
+    answer = replay(*state, state="ceph-layouts/cephfs-with-standby", tool="list_storage")
+    (problem,) = list_space_problems(answer)
+    assert problem.startswith(
+        'WARNING: Storage "vmpool" is 91% full and will be full in about 9 days at its recent '
+        'rate. It shares its free space with storage "cephfs".'
+    )
+    assert find_dates(answer, "vmpool", "cephfs") == {9}
+
+
+@pytest.mark.parametrize(("vm_disks", "findings"), [(600, 1), (400, 0)])
+def test_ceph_gets_a_finding_once_one_of_its_storages_is_half_full(
+    replay, step, vm_disks, findings
+):
+    state = fill_ceph(step, vm_disks, grow_nightly(46, 400))
+    answer = replay(*state, state="ceph-layouts/cephfs-with-standby")
+    assert len(list_space_problems(answer)) == findings
+
+
+@pytest.mark.parametrize("storage_type", ["nfs", "pbs"])
+def test_a_server_on_zfs_gets_a_date_from_its_free_space(monkeypatch, step, storage_type):
+    state = share_space(lambda age: 200 + 20 * count_nights(age), {"usb": lambda _: 600}, step)
+    retype = set_row("/nodes/pve/storage", "storage", "usb", type=storage_type)
+    (problem,) = list_space_problems(replay_host(monkeypatch, *state, retype))
+    assert "in about 10 days" in problem
+    assert OTHER_DATA in problem
+    assert problem.endswith("Check on the storage's server what uses the space.")
+
+
+@pytest.mark.parametrize("days_since_weekend", range(7))
+def test_a_loss_with_a_weekends_pause_is_lasting(replay, step, days_since_weekend):
+    def media_at(age):
+        nights = range(count_nights(age))
+        return -40 * sum((night - days_since_weekend) % 7 > 1 for night in nights)
+
+    answer = replay(*fill_rpool(step, media_at=media_at), tool="list_storage")
+    assert find_dates(answer) in ({5}, {7})  # the six days have five or four such nights
+
+
+def test_a_loss_on_every_other_night_is_lasting(replay, step):
+    state = fill_rpool(step, media_at=lambda age: -40 * (count_nights(age) // 2))
+    assert find_dates(replay(*state, tool="list_storage")) == {9}
+
+
+def copy_once(size, hours, days_ago):
+    """Return `used_at` for a copy that took `hours`, and ended `days_ago`."""
+    return lambda age: -size * min(max((age - days_ago * DAY) / (hours * HOUR), 0), 1)
+
+
+def test_a_copy_does_not_bring_the_date_of_a_lasting_loss_forward(replay, step):
+    nightly, copy = grow_nightly(10), copy_once(300, 5, 2.5)
+    state = fill_rpool(step, media_at=lambda age: nightly(age) + copy(age))
+    assert find_dates(replay(*state, tool="list_storage")) == {18}
+
+
+@pytest.mark.parametrize("hours", [0.01, 24, 44])
+@pytest.mark.parametrize("days_ago", [0, 0.5, 2.1, 2.5, 3])
+def test_a_loss_that_took_under_two_days_gives_no_date(replay, step, hours, days_ago):
+    state = fill_rpool(step, media_at=copy_once(300, hours, days_ago))
+    answer = replay(*state, tool="list_storage")
+    assert not list_space_problems(answer)
+    assert find_dates(answer) == {285}  # from the growth of the guests' disks
+
+
+def test_two_copies_give_no_date(replay, step):
+    first, second = copy_once(150, 2, 4.5), copy_once(150, 2, 1.5)
+    state = fill_rpool(step, media_at=lambda age: first(age) + second(age))
+    assert not list_space_problems(replay(*state))
+
+
+def expire(size, period, since):
+    return lambda age: size * ((since - age) % period) / period
+
+
+@pytest.mark.parametrize("days", [1, 2, 3, 4, 5, 7])
+@pytest.mark.parametrize("phase", [0.1, 0.6, 0.95])
+def test_free_space_that_keeps_coming_back_gives_no_finding(replay, step, days, phase):
+    snapshots_at = expire(150, days * DAY, phase * days * DAY)
+    assert not list_space_problems(replay(*fill_rpool(step, media_at=snapshots_at)))
+
+
+def reach_a_new_peak(age):
+    """Grow for a week, and end a little higher than in the earlier weeks."""
+    return expire(150, WEEK, 6.9 * DAY)(age) + (20 if age < 6.9 * DAY else 0)
+
+
+def test_a_weekly_cycle_of_the_free_space_leaves_the_date_from_the_usage(replay, step):
+    state = fill_rpool(step, media_at=reach_a_new_peak)
+    assert find_dates(replay(*state, tool="list_storage")) == {285}
+
+
+def test_the_date_stands_without_the_month_that_shows_the_cycle(replay, step):
+    state = fill_rpool(step, media_at=reach_a_new_peak)
+    path = "/nodes/pve/storage/local-zfs/rrddata?timeframe=month"
+    assert list_space_problems(replay(*state, set_response(path, None, 500, "got timeout")))
+
+
+def test_backups_that_are_pruned_each_week_give_their_pool_no_finding(replay, step):
+    assert not list_space_problems(replay(*fill_rpool(step, expire(150, WEEK, 6.6 * DAY))))
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"name": "100"}], ids=str)
+def test_after_a_clean_up_the_date_comes_from_the_neighbours_own_usage(replay, step, call):
+    state = fill_rpool(step, grow_nightly(20, 170), lambda age: 150 if age > 2 * DAY else 0)
+    (problem,) = list_space_problems(replay(*state, **call))
+    assert problem.startswith('NOTICE: Storage "local-zfs" on pve is 74% full')
+    assert "in about 10 days" in problem
+
+
+def test_a_storage_whose_own_growth_explains_the_date_is_not_excused(replay, step):
+    usages = {"local-zfs": grow_nightly(18, 560), "local": lambda _: 170}
+    state = share_space(lambda age: 200 + 21 * count_nights(age), usages, step)
+    (problem,) = list_space_problems(replay(allocate("rpool", 78), *state, tool="list_storage"))
+    assert "in about 9 days" in problem
+    assert OTHER_DATA not in problem
+    assert "Largest disks" in problem
+
+
+@pytest.mark.parametrize(
+    ("backups_at", "advice"),
+    [(lambda _: 600, ZFS_ADVICE), (grow_nightly(20, 600), "Run du in the storage's directory")],
+    ids=["other data grows", "the directory grows"],
+)
+def test_a_directory_gets_du_only_if_it_is_what_grows(replay, step, backups_at, advice):
+    state = share_space(lambda age: 200 + 20 * count_nights(age), {"backup": backups_at}, step)
+    (problem,) = list_space_problems(replay(allocate("tank", 78), *state))
+    assert advice in problem
+
+
+def test_directories_on_two_datasets_share_no_file_system(replay, step):
+    usages = {"backup": lambda _: 600, "local": lambda _: 20}
+    state = share_space(lambda age: 200 + 20 * count_nights(age), usages, step)
+    on_tank = set_row("/storage", "storage", "local", path="/tank/vz")
+    (problem,) = list_space_problems(replay(allocate("tank", 78), on_tank, *state))
+    assert 'It shares its free space with storage "local".' in problem
+
+
+@pytest.mark.parametrize(("percent", "findings"), [(50, 1), (49, 0)])
+def test_a_half_allocated_pool_gets_a_finding_for_its_emptier_storages(
+    replay, step, percent, findings
+):
+    usages = {"local": lambda _: 20, "local-zfs": lambda _: 90}
+    state = share_space(lambda age: 200 + 40 * count_nights(age), usages, step)
+    answer = replay(allocate("rpool", percent), *state, tool="list_storage")
+    assert len(list_space_problems(answer)) == findings
+    assert find_dates(answer) == {5}
+
+
+def test_a_dataset_at_its_quota_passes_no_date_to_its_pool(replay, step):
+    quota = set_history("local", lambda age: (200, 170 - 5 * count_nights(age)), step)
+    answer = replay(*fill_rpool(step), *quota, tool="list_storage")
+    (problem,) = list_space_problems(answer)
+    assert "local-zfs" not in problem
+    assert (find_dates(answer, "local"), find_dates(answer, "local-zfs")) == ({6}, {285})
+
+
+def test_a_pool_passes_no_date_to_a_dataset_that_its_quota_limits(replay, step):
+    quota = set_history("local", lambda _: (200, 170), step)
+    answer = replay(*fill_rpool(step, media_at=grow_nightly(40)), *quota, tool="list_storage")
+    assert (find_dates(answer, "local"), find_dates(answer, "local-zfs")) == ({None}, {4})
+
+
+def test_no_date_passes_between_the_local_storages_of_two_nodes(replay, step):
+    usages = {"local": lambda _: 170, "local-zfs": lambda _: 560}
+    state = (
+        *share_space(lambda age: 200 + 40 * count_nights(age), usages, step, node="pve1"),
+        *share_space(lambda _: 200, usages, step, node="pve2"),
+    )
+    answer = replay(*state, state="replication/healthy", tool="list_storage")
+    rows = (row for row in answer.data["storages"] if row["storage"] == "local-zfs")
+    dates = {row["nodes"][0]: row["full_in_days"] for row in rows}
+    assert dates == {"pve1": 5, "pve2": None, "pve3": None}
+
+
+def two_nights_at(age):
+    return 170 - 80 * min(count_nights(age), 2)
+
+
+def test_a_surge_of_other_data_has_the_figures_of_the_free_space(replay, step):
+    (problem,) = list_space_problems(replay(*fill_rpool(step, media_at=two_nights_at, free=70)))
+    assert "will be full within a day" in problem
+    assert "Its free space fell by 80.7 GiB in the last 24 hours and by 80.7 GiB in" in problem
+    assert OTHER_DATA in problem
+
+
+def test_a_surge_on_the_default_storage_names_the_root_disk(replay, step):
+    root_disk = set_row("/nodes", "node", "pve", disk=170 * GIB, maxdisk=240 * GIB)
+    (problem,) = list_space_problems(replay(*fill_rpool(step, two_nights_at, free=70), root_disk))
+    assert 'It shares its free space with storage "local", the root disk.' in problem
+    assert "the node will be unable to write its configuration" in problem
+
+
+def test_a_storage_of_a_fixed_size_gets_no_date_from_its_free_space(monkeypatch, step):
+    nightly, new_disk = grow_nightly(1, 80), copy_once(40, 1, 1.5)
+    history = set_history("local-lvm", lambda age: (100, nightly(age) + new_disk(age)), step)
+    answer = replay_host(monkeypatch, *history, tool="list_storage")
+    assert find_dates(answer, "local-lvm") == {None}
+
+
+def test_the_forecast_for_two_namespaces_of_a_fixed_size_needs_only_their_history(monkeypatch):
+    def list_paths(daily_growth):
+        histories = [
+            override
+            for name in ("pbs", "pbs-lab")
+            for override in set_history(
+                name, lambda age: (100, 70 - daily_growth * age / DAY), node="pve1"
+            )
+        ]
+        call = build_recorded_call("backup-server/two-namespaces", 0, *histories)
+        answer, replay = run_scenario(call, monkeypatch)
+        assert len([line for line in answer.data["attention"] if "will be full" in line]) == (
+            daily_growth > 0
+        )
+        return set(replay.source_by_path)
+
+    assert list_paths(2) - list_paths(0) == {
+        f"/nodes/pve1/storage/{name}/rrddata?timeframe=month" for name in ("pbs", "pbs-lab")
+    }
