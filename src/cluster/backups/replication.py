@@ -114,7 +114,8 @@ def fetch_job_statuses(
     if nodes and fetch_quorum(reader)[1] is False:
         reader.gaps.add("replication", "the cluster has no quorum")
         return []
-    return list(reader.fetch_node_rows(REPLICATION_STATUS, nodes))
+    members = [node for node in nodes if node in reader.nodes]  # a removed node keeps its guests
+    return list(reader.fetch_node_rows(REPLICATION_STATUS, members))
 
 
 def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:

@@ -57,9 +57,16 @@ def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Tas
     return sorted(jobs, key=attrgetter("start_time"), reverse=True)
 
 
-def _list_nodes(history: TaskHistory, machine: Machine) -> set[str]:
-    """Return the nodes on which a machine is known to have been."""
-    return {task.node for task in history.list_tasks(machine.vm_id)} | {machine.node}
+def _list_nodes(history: TaskHistory, machine: Machine, since: float = 0) -> set[str]:
+    """Return the nodes on which a machine is known to have been.
+
+    An offline node counts only if the machine had a task there that ended after `since`.
+    """
+    return {machine.node} | {
+        task.node
+        for task in history.list_tasks(machine.vm_id)
+        if task.node not in history.reader.offline or task.end_time > since
+    }
 
 
 def fetch_backup_logs(
@@ -180,7 +187,7 @@ def find_start_of_backup_record(
         task.operation in moves and task.end_time > since for task in lifetime.tasks
     )
     may_have_left |= not get_backup_results(logs, machine.vm_id)
-    nodes = _list_nodes(history, machine)
+    nodes = _list_nodes(history, machine, since)
     if _probe_in_any_job(history.reader, machine):
         nodes.update(
             node

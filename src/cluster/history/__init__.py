@@ -12,7 +12,7 @@ Each of these facts is derived only here. Rules, rows, the timeline and usage re
 - `running_tasks`: whether a task that is still running explains why a machine is off.
 - `pauses`: when a VM may have been paused or frozen.
 - `stretches`: when RRD data shows a node or machine as running, stopped or not measured.
-- `ha`: which starts were HA's own restarts and recoveries.
+- `ha`, `failovers`: which starts were HA's own restarts and recoveries, and which node it had lost.
 
 The other steps of an action, such as the starts in a bulk start, are grouped only for display, in
 `timeline/subtasks`.

@@ -5,7 +5,8 @@ log tells them apart.
 """
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 from ...models import Machine, ProxmoxError
@@ -14,6 +15,7 @@ from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
 from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_lists import TaskHistory
+from .failovers import fetch_node_lost_before, find_node_left_after_stop
 from .runs import fetch_runs
 
 MAX_CHECKED_STARTS = 4  # per machine, besides the oldest, whose log stands for those between
@@ -32,15 +34,42 @@ def fetch_ha_starts(
     history: TaskHistory, machines: Iterable[Machine], start: float, end: float = math.inf
 ) -> list[HaStart]:
     """Return HA's restarts and recoveries in a period."""
+    managed = (machine for machine in machines if machine.managed)
+    candidates = [list(_fetch_candidates(history, machine, start, end)) for machine in managed]
+    return _fetch_starts_run_by_ha(history, candidates)
+
+
+def _fetch_candidates(
+    history: TaskHistory, machine: Machine, start: float, end: float
+) -> Iterator[HaStart]:
+    previous = None
+    for run in fetch_runs(history, machine):
+        if run.start_task and run.start_task.overlaps(start, end):
+            lost_node = run.lost_node or fetch_node_lost_before(history, machine, previous, run)
+            if lost_node:
+                yield HaStart(machine, run.start_task, "" if lost_node == run.node else lost_node)
+        previous = run
+
+
+def fetch_starts_after_shutdowns(
+    history: TaskHistory, machines: Iterable[Machine], since: float
+) -> list[HaStart]:
+    """Return the starts with which HA took over machines that were stopped on another node."""
     candidates = [
         [
-            HaStart(machine, run.start_task, "" if run.lost_node == run.node else run.lost_node)
-            for run in fetch_runs(history, machine)
-            if run.lost_node and run.start_task and run.start_task.overlaps(start, end)
+            HaStart(machine, run.start_task, node)
+            for previous, run in pairwise(fetch_runs(history, machine))
+            if run.start_task and run.start_task.overlaps(since, math.inf)
+            if (node := find_node_left_after_stop(history, machine, previous, run))
         ]
         for machine in machines
         if machine.managed
     ]
+    return _fetch_starts_run_by_ha(history, candidates)
+
+
+def _fetch_starts_run_by_ha(history: TaskHistory, candidates: list[list[HaStart]]) -> list[HaStart]:
+    """Check the starts against their logs. `candidates` has a list for each machine."""
     endpoints = {
         start.task: build_log_endpoint(start.task, parse_log_lines, LOG_HEAD_LINES, NO_GAP)
         for starts in candidates

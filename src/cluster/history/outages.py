@@ -72,21 +72,26 @@ def probe_down_at(history: TaskHistory, node: str, time: float) -> bool:
 
 
 def fetch_contact_losses(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:
-    """Return when nodes that are offline without a shutdown were lost, if RRD data shows that."""
+    """Return when offline nodes were lost, if RRD data shows that and no shutdown is listed."""
     reader = history.reader
     timeframes = list(choose_timeframes(reader.now, 0))
+    lost = [node for node in nodes if not fetch_last_shutdown(reader, node)]
+    queries = [_build_query(history, node, None) for node in lost]
+    windows = fetch_stop_windows(reader, queries, timeframes)
     return {
-        outage.node: outage.window
-        for outage in fetch_outages(history, nodes, reader.now, timeframes)
-        if not (outage.shutdown or outage.boot) and _probe_measured(reader, outage, timeframes)
+        node: window.cut_off
+        for node, window in zip(lost, windows, strict=True)
+        if _probe_metrics_end_at(reader, node, window.time, timeframes)
     }
 
 
-def _probe_measured(reader: ClusterReader, outage: Outage, timeframes: Sequence[str]) -> bool:
-    """Whether a node's metrics end when its outage began. A window can rest on a task alone."""
-    endpoints = (build_stretches_endpoint(f"nodes/{outage.node}", name) for name in timeframes)
+def _probe_metrics_end_at(
+    reader: ClusterReader, node: str, time: float, timeframes: Sequence[str]
+) -> bool:
+    """Whether a node's metrics end at a time. A window can rest on a task alone."""
+    endpoints = (build_stretches_endpoint(f"nodes/{node}", name) for name in timeframes)
     return any(
-        stretch.is_running and abs(stretch.end - outage.window.time) <= stretch.step + RRD_TOLERANCE
+        stretch.is_running and abs(stretch.end - time) <= stretch.step + RRD_TOLERANCE
         for endpoint in filter(reader.has_requested, endpoints)
         for stretch in reader.fetch_list(endpoint)
     )

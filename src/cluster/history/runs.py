@@ -198,6 +198,18 @@ def is_instant(task: Task) -> bool:
     return task.type in ("qmstop", "qmshutdown") and task.end_time - task.start_time <= 1
 
 
+def has_moved_without_migration(lifetime: Lifetime, last: Run, start: Task) -> bool:
+    """Whether a start came soon after a run on another node, with no migration between them."""
+    return (
+        last.node != start.node
+        and start.start_time - last.end < MAX_HA_DELAY
+        and not any(
+            task.type in MIGRATION_TYPES and task.overlaps(last.end, start.start_time)
+            for task in lifetime.tasks
+        )
+    )
+
+
 class _RunTracker:
     """Follows a machine's tasks in order, and collects the machine's runs."""
 
@@ -266,15 +278,8 @@ class _RunTracker:
 
     def _was_cut_off_on_other_node(self, start: Task) -> bool:
         last = self.runs[-1]
-        return (
-            last.ending is Ending.NO_TASK
-            and last.node != start.node
-            and start.start_time - last.end < MAX_HA_DELAY
-            and not any(
-                task.type in MIGRATION_TYPES and task.overlaps(last.end, start.start_time)
-                for task in self._lifetime.tasks
-            )
-        )
+        is_cut_off = last.ending is Ending.NO_TASK
+        return is_cut_off and has_moved_without_migration(self._lifetime, last, start)
 
     def _follow_stop(self, task: Task) -> None:
         request = self._lifetime.request_by_task.get(task)

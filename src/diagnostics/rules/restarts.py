@@ -1,10 +1,10 @@
-"""Report machines that HA restarted, or that tasks keep restarting."""
+"""Report machines that HA restarted or failed over, or that tasks keep restarting."""
 
 from collections.abc import Iterator
 from itertools import pairwise
 
-from ...cluster.backups.replication import fetch_replica_nodes
-from ...cluster.history.ha import HaStart, fetch_ha_starts
+from ...cluster.backups.replication import fetch_jobs, fetch_replica_nodes, parse_vm_id
+from ...cluster.history.ha import HaStart, fetch_ha_starts, fetch_starts_after_shutdowns
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
 from ...cluster.history.runs import Ending, fetch_runs
 from ...cluster.tasks.task import Task
@@ -28,8 +28,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
     """Report the machines that should run, and that HA restarted or recovered in the last day."""
     history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
-    running = [m for m in context.fetch_machines() if m.runs or m.ha == "started"]
-    ha_starts = fetch_ha_starts(history, running, times.now - DAY)
+    ha_starts = fetch_ha_starts(history, _fetch_active_machines(context), times.now - DAY)
     starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
     for (lost_node, is_certain), starts in sorted(starts_by_cause.items()):
         actor = "HA" if is_certain else "HA probably"
@@ -40,10 +39,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             text = f"{actor} recovered {names} {when} after losing node {lost_node}."
             machines = {start.machine.vm_id: start.machine for start in starts}.values()
             if replicated := [m for m in machines if fetch_replica_nodes(context.reader, m)]:
-                text += (
-                    f" The disks of {format_names_or_count(replicated)} are replicated, so the "
-                    "writes after the last sync are lost."
-                )
+                text += f" {_describe_lost_writes(replicated)}"
         else:
             names = join_or_count(
                 [f"{name} {_explain_restarts(history, g)}" for name, g in starts_by_name.items()]
@@ -51,6 +47,37 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             pronoun = inflect(starts_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
         yield Finding(Severity.WARNING, text)
+
+
+def check_failovers_after_shutdowns(context: RuleContext) -> Iterator[Finding]:
+    """Report the machines that HA started from a replica in the last day, after a node's shutdown.
+
+    On shared storage, such a failover loses nothing.
+    """
+    reader = context.reader
+    managed = [machine for machine in _fetch_active_machines(context) if machine.managed]
+    replicated_ids = set(map(parse_vm_id, fetch_jobs(reader, managed)))
+    replicated = [machine for machine in managed if machine.vm_id in replicated_ids]
+    ha_starts = fetch_starts_after_shutdowns(context.fetch_history(), replicated, reader.now - DAY)
+    starts_by_cause = group_by(ha_starts, lambda start: (start.lost_node, start.is_certain))
+    for (node, is_certain), starts in sorted(starts_by_cause.items()):
+        actor = "HA" if is_certain else "HA probably"
+        machines = list({start.machine.vm_id: start.machine for start in starts}.values())
+        names = format_names_or_count(machines)
+        when = reader.fetch_time_formatter().format_when(*(s.task.start_time for s in starts))
+        text = f"{actor} started {names} on another node {when} after {node} went offline."
+        yield Finding(Severity.WARNING, f"{text} {_describe_lost_writes(machines)}")
+
+
+def _fetch_active_machines(context: RuleContext) -> list[Machine]:
+    return [m for m in context.fetch_machines() if m.runs or m.ha == "started"]
+
+
+def _describe_lost_writes(machines: list[Machine]) -> str:
+    return (
+        f"The disks of {format_names_or_count(machines)} are replicated, so the writes after the "
+        "last sync are lost."
+    )
 
 
 def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
@@ -109,5 +136,6 @@ def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
 
 RULES = (
     Rule("HA restarts", Topic.MACHINE, check_ha_restarts, (NODE_TASKS,)),
+    Rule("HA restarts", Topic.MACHINE, check_failovers_after_shutdowns, (NODE_TASKS,)),
     Rule("repeated restarts", Topic.MACHINE, check_repeated_restarts, (NODE_TASKS,)),
 )

@@ -86,7 +86,8 @@ RECORDED_CAUSES = {
         "qemu-system-x86_64: cannot set up guest memory",
     ),
     "startup for container": ("run_buffer: ",),
-    "command 'ha-manager": ("service 'vm:401' in error state",),
+    "command 'ha-manager": ("service 'vm:401' in error state", "service 'ct:110' in error state"),
+    "command 'systemctl start": ("Failed to start pve-container@",),
     "command 'apt-get update'": ("Failed to fetch",),
     "clone failed: copy failed": ("qemu-img: Could not open 'zeroinit:",),
     "command 'set -o pipefail": (
@@ -98,7 +99,7 @@ RECORDED_CAUSES = {
     "command '/usr/bin/proxmox-backup-client": ("Error: ",),
     "error pruning backups": ("prune 'ct/",),
     "command 'mount": ("mount: /mnt/vzsnap0: unknown filesystem type",),
-    "migration aborted": ("can't migrate local disk",),
+    "migration aborted": ("can't migrate local disk", "zfs error: cannot open"),
     "migration problems": ("online migrate failure - drive-virtio0: throttle node",),
     "vma_queue_write": (
         "gzip: stdout: No space left on device",
