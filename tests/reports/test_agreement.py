@@ -37,7 +37,7 @@ MACHINE = re.compile(r"\b(?:VM|CT) (\d+) \(")
 KIND = re.compile(
     r"stopped|HA (?:\w+ )?re\w+|HA state \w+|HA wants|failed|missed|locked|paused|in state \S+|"
     r"full|not in any|exclude|failing|inactive|offline|not re\w+|booted|memory|load|QUORUM|"
-    r"again and again|disabled|SMART|bulk shutdown|backed up|cannot run|rejected"
+    r"HA may move|again and again|disabled|SMART|bulk shutdown|backed up|cannot run|rejected"
 )
 NODE_STATE = re.compile(r"Node (\w+) is (?:offline|using|not re|online in)")
 STORAGE = re.compile(r'\w+: Storage "([^"]+)"(?: \(\w+\) is inactive on ([^.]+)| on (\w+))?')

@@ -238,6 +238,9 @@ class Replay:
         source = Source.DEFAULT
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
             data, source = self._derive_machine_status(path), Source.DERIVED
+        if disks := self._derive_disks(path):
+            data = {key: value for key, value in data.items() if key not in ("scsi0", "rootfs")}
+            data, source = data | disks, Source.DERIVED
         if path == "/cluster/ha/status/current":  # it agrees with a recorded loss of quorum
             rows = self._look_up_get("/cluster/status")[0].get("data") or []
             data[0]["quorate"] = int(all(row.get("quorate", 1) for row in rows))
@@ -261,6 +264,26 @@ class Replay:
             (row["status"] for row in resources if row.get("id") == f"{kind}/{vm_id}"), None
         )
         return machine and machine | {"qmpstatus": state or machine["status"]}
+
+    def _derive_disks(self, path: str) -> Row:
+        """Return the disks of an HA machine's configuration, if a recorded backup job lists them.
+
+        The default disk is local, which would be a problem for such a machine.
+        """
+        if not (match := re.fullmatch(r"/nodes/[^/]+/((?:qemu|lxc)/(\d+))/config", path)):
+            return {}
+        resources = self._look_up_get("/cluster/resources")[0].get("data") or []
+        if not any(row.get("id") == match[1] and row.get("hastate") for row in resources):
+            return {}
+        return {
+            volume["id"].partition(":")[2]: volume["name"]
+            for name, entry in self.before.items()
+            if name.endswith("/included_volumes") and isinstance(entry.get("data"), dict)
+            for guest in entry["data"].get("children", [])
+            if str(guest["id"]) == match[2]
+            for volume in guest.get("children", [])
+            if "name" in volume
+        }
 
     def _filter_tasks(self, path: str, query: dict[str, str]) -> Row | None:
         """Answer an unrecorded task query by filtering the node's recorded task lists."""

@@ -13,6 +13,7 @@ from tests.support.replay import Row, load_recording
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_shutdown_task
 
 NOW = 1797534200  # when tests/recordings/health was recorded
+SHARED_STORAGE = "shared-lvm"  # holds the disks of the machines that HA runs
 CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which to call
     "daemon-hung": (2,),
     "no-quorum": (12,),
@@ -102,4 +103,42 @@ def _build_healthy_json() -> str:
                 if machine["status"] == "stopped":
                     add_shutdown_task(machine["vmid"], kind, node, NOW - 3 * DAY)(recorded)
         add_backup_task(NOW - 2 * HOUR, *machines, node=node)(recorded)
+    _move_ha_disks_to_shared_storage(recorded)
     return json.dumps(recorded)
+
+
+def _move_ha_disks_to_shared_storage(recorded: Row) -> None:
+    """With their local disks, the machines that HA runs could not start on another node."""
+    size = {"total": 500 << 30, "used": 100 << 30, "avail": 400 << 30}
+    fields = {"shared": 1, "content": "images,rootdir"}
+    for node in NODES:
+        resource = fields | {"type": "storage", "storage": SHARED_STORAGE, "node": node}
+        resource |= {"plugintype": "lvm", "status": "available"}
+        resource |= {"maxdisk": size["total"], "disk": size["used"]}
+        set_resource(f"storage/{node}/{SHARED_STORAGE}", **resource)(recorded)
+        row = fields | size | {"type": "lvm", "enabled": 1, "active": 1}
+        set_row(f"/nodes/{node}/storage", "storage", SHARED_STORAGE, **row)(recorded)
+    _move_disk_to_shared_storage(recorded, "/nodes/pve3/qemu/400", "scsi0")
+    _move_disk_to_shared_storage(recorded, "/nodes/pve3/lxc/402", "rootfs")
+
+
+def remove_shared_storage(recorded: Row) -> None:
+    """Remove the healthy cluster's shared storage, which could hang if its server were gone."""
+    for path in ("/cluster/resources", *(f"/nodes/{node}/storage" for node in NODES)):
+        response = recorded["before"][path]
+        response["data"] = [row for row in response["data"] if row.get("storage") != SHARED_STORAGE]
+
+
+def put_under_ha(vm: str, node: str = "pve1") -> Override:
+    """Let HA run a VM of the healthy cluster, with its disk on the shared storage."""
+
+    def override(recorded: Row) -> None:
+        set_resource(vm, hastate="started")(recorded)
+        _move_disk_to_shared_storage(recorded, f"/nodes/{node}/{vm}", "scsi0")
+
+    return override
+
+
+def _move_disk_to_shared_storage(recorded: Row, machine_path: str, option: str) -> None:
+    config = ensure_response(recorded, f"{machine_path}/config?current=1")["data"]
+    config[option] = config[option].replace("local", SHARED_STORAGE)

@@ -15,7 +15,7 @@ from src.transport.scheduler import PAUSE_AFTER_SLOW_REQUEST
 from src.transport.storage_config import CLUSTER_STORAGE
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import ensure_response
-from tests.support.scenarios import healthy_recording
+from tests.support.scenarios import healthy_recording, remove_shared_storage
 from tests.support.tasks import DAY
 
 # Short enough to be awaited: a slow request is held back only until a worker has accepted the rest.
@@ -62,7 +62,7 @@ def test_requests_to_a_node_are_sent_from_cheapest_to_slowest(monkeypatch, call,
 
 
 def test_a_cheap_request_is_not_sent_at_the_same_moment_as_a_slow_one(monkeypatch):
-    cluster = ChangingCluster(healthy_recording(set_response_times))
+    cluster = ChangingCluster(healthy_recording(remove_shared_storage, set_response_times))
     cluster.start(monkeypatch)
     reader = ClusterReader(new_client().api)
     reader.fetch_many({"nodes": NODES, "storages": CLUSTER_STORAGE})  # the gate reads these first

@@ -3,10 +3,13 @@
 from collections.abc import Iterator
 from typing import TypedDict
 
+from ...models import Machine
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.values import Flag, parse_bool, parse_rows
+from ...transport.reader import ClusterReader
+from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from .backups import fetch_enabled_jobs, job_includes_machine
 
 
 class VolumeTree(TypedDict, total=False):
@@ -16,7 +19,7 @@ class VolumeTree(TypedDict, total=False):
     """
 
     id: int | str  # 100 for a guest, 100:scsi0 for a volume
-    name: str
+    name: str  # of a volume: STORAGE:VOLUME, or the path of a device or a bind mount
     type: str  # "unknown" for a guest that no longer exists
     included: Flag
     children: list["VolumeTree"]
@@ -25,6 +28,29 @@ class VolumeTree(TypedDict, total=False):
 def build_included_volumes_endpoint(job_id: str) -> Endpoint[VolumeTree]:
     path = f"cluster/backup/{job_id}/included_volumes"
     return Endpoint(path, NO_GAP, DETAIL_TIMEOUT, Ttl.BACKUP_VOLUMES, shows_problem=_has_omissions)
+
+
+def fetch_listed_storages(reader: ClusterReader, machines: list[Machine]) -> dict[int, set[str]]:
+    """Return the storages of the machines' disks by vm_id, for those that an enabled job lists.
+
+    The disks that a job excludes are listed too. The result can be an hour old.
+    """
+    endpoints = {
+        job["id"]: build_included_volumes_endpoint(job["id"])
+        for job in fetch_enabled_jobs(reader)
+        if any(job_includes_machine(job, machine) for machine in machines)
+    }
+    return {
+        parse_int(guest.get("id")) or 0: _parse_storages(guest)
+        for tree in reader.fetch_many(endpoints).values()
+        if isinstance(tree, dict)
+        for guest in parse_rows(tree.get("children"))
+    }
+
+
+def _parse_storages(guest: VolumeTree) -> set[str]:
+    names = (str(volume.get("name")) for volume in parse_rows(guest.get("children")))
+    return {name.partition(":")[0] for name in names if not name.startswith("/")}
 
 
 def _has_omissions(tree: VolumeTree | None) -> bool:

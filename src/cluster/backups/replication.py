@@ -123,13 +123,18 @@ def fetch_replica_nodes(reader: ClusterReader, machine: Machine) -> set[str]:
     return {job["target"] for job in fetch_jobs(reader, [machine])}
 
 
+def fetch_nodes_with_replica(reader: ClusterReader, machine: Machine) -> set[str]:
+    """Like `fetch_replica_nodes`, but without the targets that will stay empty."""
+    return fetch_replica_nodes(reader, machine) - _fetch_empty_targets(reader, machine)
+
+
 def fetch_unreplicated_disks(
     reader: ClusterReader, machine: Machine, config: GuestConfig
 ) -> list[Volume]:
     """Return the local disks of which no other node has a replica, or [] if that is unknown."""
     if reader.fetch_error(REPLICATION_JOBS):
         return []
-    replicas = fetch_replica_nodes(reader, machine) - _fetch_empty_targets(reader, machine)
+    replicas = fetch_nodes_with_replica(reader, machine)
     storages = [storage for storage in fetch_node_storages(reader, []) if not storage.shared]
     local = {storage.storage for storage in storages}
     on_replicas = {storage.storage for storage in storages if storage.nodes[0] in replicas}

@@ -61,17 +61,29 @@ def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRul
 
     The HA groups of Proxmox VE 8 are converted to node affinity rules.
     """
-    rules = reader.fetch_list(HA_RULES)
-    if (error := reader.fetch_error(HA_RULES)) and error.status == 501:
-        rules = _fetch_ha_groups_as_rules(reader)
-    elif error:
-        reader.gaps.add("HA rules", error)
+    has_groups = _probe_has_groups(reader)
+    rules = _fetch_ha_groups_as_rules(reader) if has_groups else reader.fetch_list(HA_RULES)
     return [
         rule
         for rule in rules
         if not (parse_bool(rule.get("disable")) or rule.get("errors"))
         and any(_is_in_rule(machine, rule) for machine in machines)
     ]
+
+
+def probe_ha_rules_known(reader: ClusterReader) -> bool:
+    """Whether `fetch_ha_rules` has all rules. After a failed request, it returns none."""
+    endpoints = (HA_GROUPS, HA_RESOURCES) if _probe_has_groups(reader) else (HA_RULES,)
+    reader.prefetch(*endpoints)
+    return not any(map(reader.fetch_error, endpoints))
+
+
+def _probe_has_groups(reader: ClusterReader) -> bool:
+    """Whether this version lacks the endpoint for rules. Any other failure is recorded as a gap."""
+    error = reader.fetch_error(HA_RULES)
+    if error and error.status != 501:
+        reader.gaps.add("HA rules", error)
+    return error is not None and error.status == 501
 
 
 def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:

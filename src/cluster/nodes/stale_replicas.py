@@ -76,8 +76,13 @@ def fetch_stale_replicas(
     ]
 
 
-def _probe_started_by_ha(reader: ClusterReader, machine: Machine) -> bool:
+def probe_moved_by_ha(reader: ClusterReader, machine: Machine) -> bool:
     """Whether HA would start a machine on another node if its own node failed."""
+    return machine.ha != "error" and _probe_started_by_ha(reader, machine)
+
+
+def _probe_started_by_ha(reader: ClusterReader, machine: Machine) -> bool:
+    """Whether HA is set to keep a machine running."""
     should_run = machine.managed and machine.ha not in HA_STATES_WITHOUT_START
     return should_run and not probe_ha_ignores_machines(reader)
 
@@ -86,7 +91,7 @@ def _probe_used_by_ha(
     reader: ClusterReader, replica: StaleReplica, all_machines: list[Machine]
 ) -> bool:
     is_new = replica.last_sync == 0 and replica.state is not JobState.FAILING
-    if is_new or not _probe_started_by_ha(reader, replica.machine):
+    if is_new or not probe_moved_by_ha(reader, replica.machine):
         return False
     target = replica.job["target"]
     if target not in reader.online:

@@ -20,6 +20,7 @@ from ..explanations.machines import (
     format_unlock_advice,
 )
 from ..explanations.storages import explain_disk_storages
+from ..explanations.stranded_disks import explain_stranded_disks
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 FULL_FILE_SYSTEM_NOTES = {  # by guest type
@@ -40,6 +41,8 @@ def check_ha_states(context: RuleContext) -> Iterator[Finding]:
         labels = join_machine_labels(group)
         verb = inflect(group, "is", "are")
         text = f"{labels} {verb} in HA state {state}. {HA_STATES[state]} See Datacenter > HA."
+        if state == "error" and (disks := explain_stranded_disks(context.fetch_history(), group)):
+            text += f" {disks}"
         severity = Severity.NOTICE if state == "queued" else Severity.CRITICAL
         yield Finding(severity, text)
 

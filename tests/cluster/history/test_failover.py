@@ -5,7 +5,8 @@ The `truth` of each file in tests/recordings/failover says what happened.
 
 import pytest
 
-from tests.support.periods import build_period_scenarios
+from tests.support.overrides import NODES, set_vm_disks
+from tests.support.periods import build_period_scenarios, replay_state
 from tests.support.transcripts import run_scenario
 
 FIVE_MACHINES = "VM 102 (files), VM 104 (win-test), VM 105 (build), VM 110 (wiki), CT 202 (grafana)"
@@ -19,8 +20,14 @@ def replay_call(monkeypatch):
     return call
 
 
-def test_a_node_in_maintenance_gets_only_a_notice(replay_call):
-    overview = replay_call("node-in-maintenance", 0)
+def test_a_node_in_maintenance_gets_only_a_notice(monkeypatch, replay_call):
+    # The recording lacks these configurations. Later ones show the disks on the shared storage.
+    on_nas = [
+        set_vm_disks(machine, "nas", node=node)
+        for machine in ("qemu/100", "qemu/101", "qemu/102", "lxc/200", "lxc/201")
+        for node in NODES
+    ]
+    overview = replay_state(monkeypatch, "failover/node-in-maintenance", 0, *on_nas)
     (notice,) = overview.data["attention"]
     assert notice.startswith("NOTICE: Node pve2 is in HA maintenance")
     assert "06:04 HA migrated VM 100 (dc01), CT 201 (proxy) from pve2 to pve1." in overview.text

@@ -17,8 +17,8 @@ from tests.support.events import (
     add_task_at,
     set_boot_time,
 )
-from tests.support.overrides import set_resource, set_response, set_row
-from tests.support.scenarios import NOW
+from tests.support.overrides import set_response, set_row
+from tests.support.scenarios import NOW, put_under_ha
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 
 NIGHT = {"since": "03:00", "until": "05:00"}
@@ -108,7 +108,7 @@ def test_starts_from_before_ha_managed_a_machine_are_not_counted_as_restarts(ask
         add_task_at((hour - 8) * HOUR, "qmstart", 300, ROOT, node="pve2", log=log)
         for hour, log in enumerate(logs)
     ]
-    (warning,) = ask(set_resource("qemu/300", hastate="started"), *starts).data["attention"]
+    (warning,) = ask(put_under_ha("qemu/300", "pve2"), *starts).data["attention"]
     assert "HA restarted" in warning
     assert "VM 300 (db) 4 times" in warning
 

@@ -254,7 +254,10 @@ def test_start_at_boot_decides_while_ha_ignores_its_machines(monkeypatch):
 
 def test_ha_cannot_recover_a_machine_whose_disks_are_local_and_not_replicated(monkeypatch):
     job = {"id": "402-0", "guest": 402, "target": "pve1"}
-    text = fetch_text(monkeypatch, "pve3", set_response("/cluster/replication", [job]))
+    local_disks = (set_vm_disks(name, "local", node="pve3") for name in ("qemu/400", "lxc/402"))
+    text = fetch_text(
+        monkeypatch, "pve3", *local_disks, set_response("/cluster/replication", [job])
+    )
     assert "HA cannot recover VM 400 (app) on another node if pve3 stays down" in text
     assert "Obstacles" not in text
 

@@ -9,7 +9,9 @@ from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_
 
 
 def test_one_failure_on_all_nodes_is_one_warning(monkeypatch):
-    warning, *others = replay_everyday(monkeypatch, "first-backup-job-fails", 0).data["attention"]
+    answer = replay_everyday(monkeypatch, "first-backup-job-fails", 0)
+    missing_replica, warning, *others = answer.data["attention"]
+    assert "pve3 lacks a disk that CT 200 (pihole) has" in missing_replica
     assert [line.partition(":")[0] for line in others] == ["NOTICE", "NOTICE"]
     assert warning.startswith("WARNING: A backup task failed on pve1, pve2, pve3 at 06:46")
 

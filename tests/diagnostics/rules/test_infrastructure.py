@@ -21,6 +21,7 @@ from tests.support.scenarios import (
     build_scenarios_by_recording,
     healthy_scenario,
     infrastructure_scenario,
+    remove_shared_storage,
 )
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, run_scenario
@@ -80,6 +81,7 @@ FULL_NODE_STATUS = {
 }
 add_scenario(
     "many problems at once",
+    remove_shared_storage,
     set_row("/nodes", "node", "pve3", status="unknown"),
     set_row("/nodes/pve1/disks/zfs", "name", "rpool", health="DEGRADED"),
     set_row("/cluster/backup", "id", "backup-nightly", exclude="100"),
@@ -111,7 +113,9 @@ add_scenario(
 )
 add_scenario("the token may not see machines and storages", keep_only_node_resources)
 add_scenario(
-    "pvestatd has stopped, so only the nodes' own metrics are available", remove_pvestatd_metrics
+    "pvestatd has stopped, so only the nodes' own metrics are available",
+    remove_shared_storage,
+    remove_pvestatd_metrics,
 )
 add_scenario(
     "the request for /cluster/resources fails", set_response("/cluster/resources", None, 500)

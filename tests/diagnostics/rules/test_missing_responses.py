@@ -243,6 +243,12 @@ VM_RESTARTED_BY_HA = (
     add_finished_task_with_age("vzstart", 300, 3 * DAY, node="pve2"),
     add_finished_task_with_age("vzstart", 300, HOUR, node="pve2"),
 )
+FAILOVER_TO_REPLICA = (
+    set_resource("qemu/300", hastate="started"),
+    set_response("/cluster/replication", [{"id": "300-0", "guest": 300, "target": "pve1"}]),
+    add_finished_task_with_age("vzshutdown", 300, HOUR + 90),
+    add_finished_task_with_age("vzstart", 300, HOUR, node="pve2"),
+)
 VM_RESET_REPEATEDLY = [add_finished_task_with_age("qmreset", 201, n * HOUR) for n in range(1, 13)]
 STORAGE_GROWTH_ROWS = [
     {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)
@@ -279,7 +285,8 @@ GUEST_PROBLEMS = [
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
     build_problem("NOTICE", [901], ["another cluster"], *MIGRATED_COPY, subject="tasks"),
     build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop|configurations"),
-    build_problem("WARNING", [300], [], *VM_RESTARTED_BY_HA),
+    build_problem("WARNING", [300], ["restarted"], *VM_RESTARTED_BY_HA),
+    build_problem("WARNING", [300], ["lack a disk"], subject="configurations|HA rules"),
     build_problem("WARNING", [201], ["12 times"], *VM_RESET_REPEATEDLY),
     build_problem("WARNING", [112], ["never have booted"], *HUNG_START),
     build_problem("WARNING", [100], ["stuck"], add_running_task("qmstart", 100, 3 * HOUR)),
@@ -350,6 +357,11 @@ SCENARIOS = {
     "pvestatd": [
         build_problem("WARNING", ["pve2"], ["status pvestatd"], SILENT_PVESTATD),
         build_problem("WARNING", ["pve1"], ["may be hanging"], SLOW_STORAGE_LIST),
+    ],
+    "failover": [
+        build_problem(
+            "WARNING", [300], ["went offline"], *FAILOVER_TO_REPLICA, subject="replication"
+        )
     ],
     "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],
 }

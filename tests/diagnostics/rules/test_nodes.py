@@ -14,7 +14,7 @@ from tests.support.overrides import (
 )
 from tests.support.periods import replay_everyday
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
+from tests.support.scenarios import NOW, Scenario, infrastructure_scenario, remove_shared_storage
 from tests.support.tasks import add_backup_storage
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
@@ -70,7 +70,9 @@ SCENARIOS = {
         infrastructure_scenario(
             "pvestatd fails to start", use_health_recording("services", "pvestatd fails")
         ),
-        infrastructure_scenario("pvestatd stopped five minutes ago", stop_pvestatd),
+        infrastructure_scenario(
+            "pvestatd stopped five minutes ago", remove_shared_storage, stop_pvestatd
+        ),
         infrastructure_scenario(
             "pvescheduler and pvestatd were stopped",
             use_health_recording("pvestatd-stopped"),

@@ -226,8 +226,11 @@ def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch)
         _, replay = run_scenario(infrastructure_scenario("", disks), monkeypatch)
         return {path for path in replay.source_by_path if path.endswith("config?current=1")}
 
-    assert not collect_configs(fail_disk(health="PASSED"))
-    assert {path.split("/")[2] for path in collect_configs(fail_disk())} == {"pve1"}
+    of_ha_machines = collect_configs(fail_disk(health="PASSED"))
+    assert {path.split("/")[4] for path in of_ha_machines} == {"400", "402"}
+    assert {path.split("/")[2] for path in collect_configs(fail_disk()) - of_ha_machines} == {
+        "pve1"
+    }
 
 
 @pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.support.events import ROOT, START, add_crashes, add_rrd_gap, add_task_at
-from tests.support.overrides import set_machine, set_resource, set_response
-from tests.support.scenarios import NOW, infrastructure_scenario
+from tests.support.overrides import set_machine, set_response
+from tests.support.scenarios import NOW, infrastructure_scenario, put_under_ha
 from tests.support.stopped_vm import TIMEOUT, list_problems_of_vm, set_metrics_until
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import run_scenario
@@ -49,7 +49,7 @@ HARMLESS_STATES = {
     "too old": ([at - 5 * DAY for at in DAILY], []),
     "late shutdowns": (DAILY, shut_down_daily(status=TIMEOUT)),
     "crashes of the node": (DAILY, add_crashes(*(at - 60 for at in DAILY[1:]))),
-    "HA": (DAILY, [set_resource("qemu/100", hastate="started")]),
+    "HA": (DAILY, [put_under_ha("qemu/100")]),
     "no Start at boot": (DAILY, [set_response("/nodes/pve1/qemu/100/config?current=1", {})]),
 }
 

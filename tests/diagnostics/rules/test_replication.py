@@ -96,8 +96,9 @@ def test_the_details_say_whether_a_machine_is_replicated(ask, name, overrides, e
 @pytest.mark.parametrize(("status", "is_warned"), [(200, True), (500, False)])
 def test_a_disk_is_called_unreplicated_only_if_the_jobs_are_known(monkeypatch, status, is_warned):
     jobs = set_response("/cluster/replication", [], status, "got timeout")
+    disk = set_vm_disks("qemu/101", "local", node="pve2")
     answer = replay_everyday(
-        monkeypatch, "failed-back", -1, jobs, tool="list_machines", node="pve2"
+        monkeypatch, "failed-back", -1, jobs, disk, tool="list_machines", node="pve2"
     )
     assert ("not replicated" in answer.text) is is_warned
 
@@ -164,7 +165,12 @@ def test_a_failing_job_is_not_also_called_overdue(ask):
     assert "is failing" in problem
 
 
-UNDER_HA = set_resource("qemu/100", hastate="started")
+def put_under_ha(recorded):
+    """Let HA run VM 100, with a rule that prefers the node with its replica."""
+    set_resource("qemu/100", hastate="started")(recorded)
+    set_response("/cluster/ha/rules", [{"resources": "vm:100", "nodes": "pve1,pve2"}])(recorded)
+
+
 DISABLED = set_row("/cluster/replication", "id", "100-0", disable=1)
 FAILOVER = "In a failover, HA could start VM 100 (web) on pve2 with"
 
@@ -185,7 +191,7 @@ def list_replication_problems(answer):
     ],
 )
 def test_a_stale_replica_under_ha_has_the_age_of_its_data(ask, state, severity, age):
-    answer = ask(*state, UNDER_HA)
+    answer = ask(*state, put_under_ha)
     (problem,) = answer.data["attention"]
     assert problem.startswith(severity)
     assert f"{FAILOVER} data that is {age} old" in problem
@@ -201,6 +207,7 @@ NO_FAILOVER = {
     ),
 }
 NO_USABLE_REPLICA = {
+    "HA state error": set_resource("qemu/100", hastate="error"),
     "offline target": set_row("/nodes", "node", "pve2", status="offline"),
     "forbidden target": set_response(
         "/cluster/ha/rules", [{"resources": "vm:100", "nodes": "pve1,pve3", "strict": 1}]
@@ -210,7 +217,7 @@ NO_USABLE_REPLICA = {
 
 @pytest.mark.parametrize("case", NO_FAILOVER | NO_USABLE_REPLICA)
 def test_a_replica_that_ha_cannot_start_stays_a_warning(ask, case):
-    state = *set_last_try(57 * DAY, error="got timeout"), UNDER_HA
+    state = *set_last_try(57 * DAY, error="got timeout"), put_under_ha
     (problem,) = list_replication_problems(ask(*state, (NO_FAILOVER | NO_USABLE_REPLICA)[case]))
     assert problem.startswith("WARNING")
     assert "HA" not in problem
@@ -225,24 +232,24 @@ def test_a_replica_that_ha_cannot_start_stays_a_warning(ask, case):
     ids=[*NO_FAILOVER, "another job is enabled"],
 )
 def test_other_disabled_jobs_are_no_problem(ask, change):
-    answer = ask(*set_last_try(57 * DAY, disable=1), DISABLED, UNDER_HA, change)
+    answer = ask(*set_last_try(57 * DAY, disable=1), DISABLED, put_under_ha, change)
     assert not list_replication_problems(answer)
 
 
 def test_a_failed_request_does_not_hide_a_disabled_job(ask):
-    answer = ask(*set_last_try(DAY), DISABLED, UNDER_HA, set_response(STATUS, None, 500))
+    answer = ask(*set_last_try(DAY), DISABLED, put_under_ha, set_response(STATUS, None, 500))
     assert f"last sync unknown. {FAILOVER} the data of its last sync" in answer.text
 
 
 def test_the_details_have_the_replica_of_a_disabled_job(ask):
-    state = *set_last_try(300, disable=1), DISABLED, UNDER_HA
+    state = *set_last_try(300, disable=1), DISABLED, put_under_ha
     (machine,) = ask(*state, tool="list_machines", name="100").data["machines"]
     assert machine["replication"] == "to pve2 (job disabled), last synced at 18:58 (5 min ago)"
     assert "cannot recover VM 100" not in ask(*state, tool="list_machines", node="pve1").text
 
 
 def test_a_disabled_job_that_never_synced_has_left_no_replica(ask):
-    state = *set_last_try(300, disable=1, last_sync=0), DISABLED, UNDER_HA
+    state = *set_last_try(300, disable=1, last_sync=0), DISABLED, put_under_ha
     assert "HA cannot recover" in ask(*state, tool="list_machines", name="100").text
 
 
@@ -259,11 +266,11 @@ def test_a_disabled_job_that_never_synced_has_left_no_replica(ask):
 )
 def test_a_nightly_sync_is_critical_only_after_its_retries(ask, age, fields, severity):
     job = set_last_try(age, last_sync=NOW - DAY - age, error="got timeout", **fields)
-    (problem,) = ask(*job, UNDER_HA).data["attention"]
+    (problem,) = ask(*job, put_under_ha).data["attention"]
     assert problem.startswith(severity)
 
 
-@pytest.mark.parametrize("ha", [[UNDER_HA], []], ids=["HA", "no HA"])
+@pytest.mark.parametrize("ha", [[put_under_ha], []], ids=["HA", "no HA"])
 def test_a_job_that_has_failed_since_a_failover_leaves_old_data_or_none(ask, ha):
     job = set_last_try(60, last_sync=0, fail_count=960, error="No common base snapshot")
     (problem,) = ask(*job, *ha).data["attention"]
@@ -274,11 +281,11 @@ def test_a_job_that_has_failed_since_a_failover_leaves_old_data_or_none(ask, ha)
 
 def test_a_sync_that_hung_for_a_day_stays_critical_during_its_retries(ask):
     job = set_last_try(60, last_sync=NOW - 30 * HOUR, fail_count=1, error="got timeout")
-    (problem,) = ask(*job, UNDER_HA).data["attention"]
+    (problem,) = ask(*job, put_under_ha).data["attention"]
     assert problem.startswith("CRITICAL")
 
 
 def test_a_retry_of_a_frequent_job_is_critical_once_it_has_hung_for_a_day(ask):
     job = set_last_try(25 * HOUR, pid=1234, fail_count=1, error="got timeout")
-    (problem,) = ask(*job, UNDER_HA).data["attention"]
+    (problem,) = ask(*job, put_under_ha).data["attention"]
     assert problem.startswith("CRITICAL")

@@ -13,7 +13,13 @@ from tests.support.overrides import (
     set_vm_disks,
 )
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
+from tests.support.scenarios import (
+    NOW,
+    Scenario,
+    healthy_scenario,
+    infrastructure_scenario,
+    remove_shared_storage,
+)
 from tests.support.tasks import DAY
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
@@ -33,7 +39,7 @@ def fail_shared_storage(recorded: Row) -> None:
 
 
 def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
-    """Add the NFS storage "nas" to all nodes.
+    """Add the NFS storage "nas" to all nodes, as their only shared storage.
 
     `status` is the storage's status in /cluster/resources.
     `active` is the storage's flag in /nodes/{node}/storage.
@@ -41,6 +47,7 @@ def add_nfs_storage(status: str, active: int, seconds: float = 0) -> Override:
     """
 
     def override(recorded: Row) -> None:
+        remove_shared_storage(recorded)
         for node in ("pve1", "pve2", "pve3"):
             size = {"maxdisk": 4 << 40, "disk": 1 << 40} if status == "available" else {}
             fields = {"type": "storage", "storage": "nas", "node": node, "plugintype": "nfs"}
