@@ -11,13 +11,13 @@ from ..history.lifetimes import get_lifetime, may_be_former_machine
 from ..history.runs import fetch_backups
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .config import DeviceKind, GuestConfig, VolumeKind, fetch_machines_with_configs
+from .config import DeviceKind, GuestConfig, fetch_machines_with_configs
 
 
 def fetch_vms_left_without_disks(
     history: TaskHistory, machines: Iterable[Machine]
 ) -> list[Machine]:
-    """Return the stopped VMs that have no disks, and a failed restore on record.
+    """Return the VMs that have a bare configuration, and a failed restore on record.
 
     A later restore that succeeded proves nothing, because its backup may have been empty.
     """
@@ -25,23 +25,24 @@ def fetch_vms_left_without_disks(
     candidates = [
         machine
         for machine in machines
-        if machine.status == "stopped" and machine.vm_id in history.failed_ids
+        if machine.status != "unknown" and machine.vm_id in history.failed_ids
         if machine.vm_id not in restoring_ids and list_failed_restores(history, machine)
     ]
     return [
         vm
         for vm, config in fetch_machines_with_configs(history.reader, candidates)
-        if not _may_have_disk(config)
+        if _is_bare(config)
     ]
 
 
-def _may_have_disk(config: GuestConfig) -> bool:
-    """A detached disk counts, and so does a PCI device, which may be a disk's controller."""
-    if config.disks or any(d.kind in (DeviceKind.DISK, DeviceKind.PCI) for d in config.devices):
-        return True
-    # A failed restore leaves a bare configuration, to which a rescan adds any excluded disks.
-    is_bare = not (config.ostype or config.interfaces)
-    return not is_bare and any(volume.kind is VolumeKind.UNUSED for volume in config.volumes)
+def _is_bare(config: GuestConfig) -> bool:
+    """Whether a configuration is as empty as a failed restore leaves it.
+
+    Unused disks do not count, because a rescan adds the excluded disks to such a configuration. A
+    PCI device counts, because it may be a disk's controller.
+    """
+    has_device = any(device.kind in (DeviceKind.DISK, DeviceKind.PCI) for device in config.devices)
+    return not (config.disks or has_device or config.ostype or config.interfaces)
 
 
 def fetch_earlier_failure(history: TaskHistory, vm: Machine) -> Task | None:

@@ -1,12 +1,14 @@
 """What a failed restore means for a VM that it has left without disks, and for its backups."""
 
 from ...cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
+from ...cluster.guests.config import VolumeKind, fetch_configs
 from ...cluster.guests.failed_restores import fetch_earlier_failure, fetch_vms_left_without_disks
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
 from ...text.formatting import inflect
 from ...text.guide import cite_guide
 from ...text.names import join_machine_names
+from ...transport.reader import ClusterReader
 
 RECOVERY_ADVICE = (
     "If backups from before the failed restore remain, protect them, and restore one of those. "
@@ -30,4 +32,13 @@ def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
     if earlier := [task.end_time for vm in vms if (task := fetch_earlier_failure(history, vm))]:
         when = history.reader.fetch_time_formatter().format_when(min(earlier))
         sentences.append(f"An earlier restore failed {when}, so backups since then may be empty.")
-    return " ".join([*sentences, RECOVERY_ADVICE])
+    return " ".join([*sentences, RECOVERY_ADVICE, _explain_removal(history.reader, vms)])
+
+
+def _explain_removal(reader: ClusterReader, vms: list[Machine]) -> str:
+    """A failed restore to a free ID leaves the same empty VM, which has no backups of its own."""
+    text = f"If {inflect(vms, 'the', 'such a')} VM is not needed, remove it"
+    configs = fetch_configs(reader, vms).values()
+    if any(volume.kind is VolumeKind.UNUSED for config in configs for volume in config.volumes):
+        return f"{text}, which also deletes its unused disks."
+    return f"{text}."

@@ -50,7 +50,9 @@ HARMLESS = {
     "its disk is detached, and it has no OS type": set_response(
         CONFIG, UNUSED_DISK | {"net0": "virtio,bridge=vmbr0"}
     ),
-    "it runs": set_machine("qemu/105", status="running"),
+    "it has an OS type": set_response(CONFIG, {"ostype": "l26"}),
+    "it has a network device": set_response(CONFIG, {"net0": "virtio,bridge=vmbr0"}),
+    "it runs with a disk": set_machine("qemu/105", status="running"),
     "another restore is running": add_task_at(0, "qmrestore", 105, status=None),
     "it is a new VM with that ID": add_task_at(-HOUR, "qmcreate", 105),
 }
@@ -59,6 +61,48 @@ HARMLESS = {
 @pytest.mark.parametrize("state", HARMLESS)
 def test_an_old_failed_restore_is_otherwise_over(ask, state):
     assert "Restore of" not in ask(fail_restore(-2 * DAY), NO_DISKS, HARMLESS[state]).text
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "105"}], ids=str)
+def test_the_warning_stays_if_somebody_starts_the_vm(ask, call):
+    running = set_machine("qemu/105", status="running")
+    no_disks = set_response(f"{CONFIG}?current=1", {"memory": "128"})
+    answer = ask(fail_restore(-2 * DAY), running, no_disks, **call)
+    (problem,) = list_section(answer, "Problems")
+    assert problem.startswith("WARNING: Restore of VM 105 (noos) failed")
+    assert "VM 105 (noos) has no disks." in problem
+
+
+def test_a_vm_that_boots_from_the_network_has_only_the_notice(monkeypatch):
+    config = {"ostype": "l26", "net0": "virtio,bridge=vmbr0", "boot": "order=net0"}
+    intact = set_response("/nodes/pve/qemu/104/config", config)
+
+    def refuse_restore_earlier(recorded):
+        for path, response in recorded["before"].items():
+            for row in response["data"] if path.partition("?")[0].endswith("/tasks") else ():
+                if row["type"] == "qmrestore":
+                    row |= {key: row[key] - DAY for key in ("starttime", "endtime")}
+
+    state = "vm-backups/restore-failed-next"
+    answer = replay_state(monkeypatch, state, 0, intact, refuse_restore_earlier)
+    (problem,) = list_section(answer, "Problems")
+    assert problem.startswith("NOTICE: The latest backup of VM 104 holds only its configuration")
+
+
+@pytest.mark.parametrize(
+    ("vm_ids", "advice"),
+    [((105,), "If the VM is not needed"), ((105, 106), "If such a VM is not needed")],
+)
+def test_the_last_step_is_to_remove_a_vm_that_is_not_needed(ask, vm_ids, advice):
+    failures = [fail_restore(-2 * DAY, vm_id) for vm_id in vm_ids]
+    second = set_response("/nodes/pve1/qemu/106/config", {"memory": "128"})
+    (problem,) = ask(*failures, NO_DISKS, second).data["attention"]
+    assert problem.endswith(f"Administration Guide. {advice}, remove it.")
+
+
+def test_the_removal_of_a_vm_would_delete_its_unused_disks(ask):
+    (problem,) = ask(fail_restore(-2 * DAY), set_response(CONFIG, UNUSED_DISK)).data["attention"]
+    assert problem.endswith("remove it, which also deletes its unused disks.")
 
 
 def test_the_restore_of_an_empty_backup_does_not_end_the_warning(ask):
