@@ -20,6 +20,7 @@ from mcp.client.stdio import StdioServerParameters
 from src import server
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch
+from tests.support.outcomes import Outcome
 from tests.support.process import COMMAND, ROOT, Server, wait_for
 
 StartServer = Callable[..., Server]
@@ -79,7 +80,7 @@ def test_a_watch_only_server_offers_only_the_list_tools(
     server = start_server([*COMMAND, "--watch-only"])
     tools = [tool["name"] for tool in server.request("tools/list")["tools"]]
     assert tools == ["list_infrastructure", "list_machines", "list_storage"]
-    refused = server.call_tool("start_machine", vm_id=106, **PVE2)
+    refused = server.call_tool("start_machine", expect=Outcome.ERROR, vm_id=106, **PVE2)
     assert refused["isError"]
     assert f"Available tools: {', '.join(tools)}." in refused["content"][0]["text"]
 
@@ -88,7 +89,7 @@ def test_a_server_with_invalid_settings_keeps_running_until_ctrl_c(start_server)
     # The URL is invalid rather than empty, so that a developer's .env cannot supply one.
     server = start_server(PROXMOX_URL="http://pve.lan")
     for _ in range(2):
-        result = server.call_tool("list_machines")
+        result = server.call_tool("list_machines", expect=Outcome.ERROR)
         assert result["isError"]
         assert "Proxmox requires https://" in result["content"][0]["text"]
     server.process.send_signal(signal.SIGINT)
@@ -139,7 +140,7 @@ def test_the_server_keeps_working_after_garbage_on_stdin(
         server.request("ping")
         assert server.answers[number]["error"]["message"] == "Invalid request"
     server.call_tool("start_machine", vm_id=106, **PVE2)
-    server.call_tool("start_machine", vm_id=102, **PVE1)
+    server.call_tool("start_machine", expect=Outcome.ERROR, vm_id=102, **PVE1)
     *_, sent, task, outcome, _, _, failure = server.close()
     start_106 = r'[\d-]{10}T[\d:]{8}[+-]\d{4} INFO audit action=start machine=106 node="pve2" '
     assert re.fullmatch(start_106 + 'task=none outcome="sending request"', sent)
@@ -239,7 +240,7 @@ def test_the_server_answers_and_exits_even_if_its_log_pipe_is_full(
         while True:
             os.write(write_end, b" ")
     os.set_blocking(write_end, True)  # the server's next log line will block
-    assert server.call_tool("list_machines", node="pve9")["isError"]
+    server.call_tool("list_machines", expect=Outcome.ERROR, node="pve9")
     assert server.call_tool("stop_machine", vm_id=100, **PVE1)["structuredContent"]["changed"]
     server.close()
     assert os.get_blocking(write_end)

@@ -15,6 +15,7 @@ from src.settings import PROJECT, Settings, read_settings
 from tests.support.cluster import SECRET, build_environ
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
+from tests.support.outcomes import Outcome
 
 URL, USER, TOKEN_ID, TOKEN_SECRET, VERIFY_SSL = VARIABLE_NAMES = list(build_environ(*"12345"))
 VALID_SETTINGS = build_environ("https://pve.lan:8006", "mcp@pve", "mcp-token", SECRET)
@@ -441,7 +442,7 @@ def test_a_change_to_the_env_file_applies_to_the_next_call(
     for name in configured:
         monkeypatch.delenv(name)
     write_env_file(tmp_path / ".env", configured | {TOKEN_SECRET: "wrong"})
-    assert "rejected the API token" in call("list_machines").text
+    assert "rejected the API token" in call("list_machines", expect=Outcome.ERROR).text
     write_env_file(tmp_path / ".env", configured)
     assert not call("list_machines").is_error
 

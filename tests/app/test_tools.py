@@ -20,6 +20,7 @@ from src.text.times import DAY
 from tests.support.cluster import GIB, Cluster, populate_large_cluster
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch, call_tool
+from tests.support.outcomes import Outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import wait_for
 from tests.support.replay import Replay, load_recording
@@ -60,7 +61,7 @@ def test_only_harmless_invalid_arguments_are_accepted(
     texts = []
 
     def is_refused(tool: str, arguments: dict[str, Any]) -> bool:
-        answer = call_tool(tool, mode, **arguments)
+        answer = call_tool(tool, mode, Outcome.SUCCESS_OR_ERROR, **arguments)
         last = answer.text.splitlines()[-1]
         assert last.startswith(NOT_SENT_PREFIX) == answer.is_error
         texts.append(f"> {tool}({json.dumps(arguments)})\n{last.removeprefix(NOT_SENT_PREFIX)}\n")
@@ -218,14 +219,14 @@ def test_list_machines_truncates_a_long_answer_with_a_note(call: Call, cluster: 
 def test_a_malformed_response_is_reported_as_an_error(call: Call, sample_cluster: Cluster) -> None:
     sample_cluster.rows["/nodes"] = [{"node": "pve1"}]
     sample_cluster.rows["/nodes/pve1/qemu"] = [{"vmid": "no number"}]
-    assert "could not process a response" in call("list_machines").text
+    assert "could not process a response" in call("list_machines", expect=Outcome.CRASH).text
 
 
 def test_each_failure_is_logged_once(
     call: Call, sample_cluster: Cluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    call("list_machines", node="pve9")
-    call("start_machine", vm_id=9999, node="pve1")
+    call("list_machines", expect=Outcome.ERROR, node="pve9")
+    call("start_machine", expect=Outcome.ERROR, vm_id=9999, node="pve1")
     _, refused_list, refused_start = caplog.messages
     assert refused_list.startswith("Node pve9 does not exist")
     assert refused_start.startswith("audit action=start machine=9999")
@@ -235,7 +236,8 @@ def test_the_audit_log_records_an_unknown_outcome_after_an_unexpected_exception(
     call: Call, sample_cluster: Cluster, monkeypatch: Patch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("src.power.execute.wait_for_outcome", lambda *_: {}["no such key"])
-    assert "the outcome is unknown" in call("start_machine", vm_id=106, node="pve2").text
+    answer = call("start_machine", expect=Outcome.CRASH, vm_id=106, node="pve2")
+    assert "the outcome is unknown" in answer.text
     *_, last = [line for line in caplog.messages if line.startswith("audit")]
     assert re.search("machine=106 .* task=UPID:pve2:.* outcome=.unknown", last)
 

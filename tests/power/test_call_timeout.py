@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.support.changing_cluster import new_client
+from tests.support.outcomes import Outcome
 from tests.support.replay import Replay, load_recording
 from tests.support.scenarios import Scenario
 from tests.support.transcripts import run_scenario
@@ -18,7 +19,7 @@ RECORDINGS = {
 }
 
 
-def call_with_delays(patch, name, choose_delay):
+def call_with_delays(patch, name, choose_delay, expect=Outcome.SUCCESS):
     """`choose_delay` returns the seconds that a request takes, given its method and URL."""
     send = Replay.send
 
@@ -29,13 +30,15 @@ def call_with_delays(patch, name, choose_delay):
     patch.setattr(Replay, "send", send_slowly)
     recorded = load_recording(name)
     arguments = {key: recorded["action"][key] for key in ("vm_id", "node")}
-    return run_scenario(Scenario("", recorded, RECORDINGS[name], arguments), patch)
+    return run_scenario(Scenario("", recorded, RECORDINGS[name], arguments), patch, expect)
 
 
 @pytest.mark.parametrize("seconds", [2, 4.9, 9, 17, 30])
 @pytest.mark.parametrize("name", RECORDINGS)
 def test_a_call_ends_after_50_seconds_if_every_response_is_slow(monkeypatch, name, seconds):
-    answer, replay = call_with_delays(monkeypatch, name, lambda *_: seconds)
+    answer, replay = call_with_delays(
+        monkeypatch, name, lambda *_: seconds, Outcome.SUCCESS_OR_ERROR
+    )
     assert replay.clock.now <= 50.1
     assert len(replay.posts) == (0 if "Nothing was sent" in answer.text else 1)
 
@@ -50,14 +53,14 @@ def test_a_reboot_with_a_slow_task_list_ends_in_time(monkeypatch, seconds):
 
 
 def test_no_action_is_sent_if_the_checks_leave_too_little_time_for_its_response(monkeypatch):
-    answer, replay = call_with_delays(monkeypatch, "vm-start", lambda *_: 19)
+    answer, replay = call_with_delays(monkeypatch, "vm-start", lambda *_: 19, Outcome.ERROR)
     assert "too slowly. Nothing was sent." in answer.text
     assert not replay.posts
 
 
 def test_a_post_that_is_cut_off_has_an_unknown_outcome(monkeypatch):
     answer, replay = call_with_delays(
-        monkeypatch, "vm-start", lambda method, _: 30 if method == "POST" else 12
+        monkeypatch, "vm-start", lambda method, _: 30 if method == "POST" else 12, Outcome.ERROR
     )
     assert "so the outcome is unknown" in answer.text
     assert len(replay.posts) == 1

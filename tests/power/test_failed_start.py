@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.faults import add_finished_task, let_qemu_respond, silence_guest_agent
+from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.replay import Replay, load_recording
 from tests.support.scenarios import Scenario
@@ -55,13 +56,13 @@ def list_start(recorded, at, status, began=START_TIME):
     recorded["after"].append({"t": at, "path": TASKS, "status": 200, "data": [task]})
 
 
-def call(patch, recorded, tool="start_machine", at=None):
+def call(patch, recorded, tool="start_machine", at=None, expect=Outcome.SUCCESS):
     scenario = Scenario("", recorded, tool, {"vm_id": 105, "node": "pve3"}, at)
-    return run_scenario(scenario, patch)
+    return run_scenario(scenario, patch, expect)
 
 
 def test_a_failed_start_is_an_error_although_its_process_exists(monkeypatch):
-    answer, _ = call(monkeypatch, load_hanging_start())
+    answer, _ = call(monkeypatch, load_hanging_start(), expect=Outcome.ERROR)
     assert answer.is_error
     assert "The start of VM 105 (testbox) on pve3 failed." in answer.text
     assert UNCONFIRMED in answer.text
@@ -90,7 +91,8 @@ def test_another_start_is_evidence_only_if_it_succeeded(monkeypatch, status, is_
     recorded = load_hanging_start()
     get_task_status(recorded)["data"]["exitstatus"] = "can't lock file - got timeout"
     list_start(recorded, 20, status, began=START_TIME - 1)
-    assert call(monkeypatch, recorded)[0].is_error is is_error
+    answer, _ = call(monkeypatch, recorded, expect=expect_error_if(is_error))
+    assert answer.is_error is is_error
 
 
 @pytest.mark.parametrize(("status", "is_error"), [("OK", False), ("got timeout", True)])
@@ -101,9 +103,10 @@ def test_the_start_that_follows_a_reboot_or_a_request_to_ha_is_awaited(
     recorded = load_action_with_follow_up(task_type)
     list_start(recorded, 1, "RUNNING")
     list_start(recorded, 31, status)
-    answer, replay = call(monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type])
+    answer, replay = call(
+        monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type], expect=expect_error_if(is_error)
+    )
     assert replay.clock.now > 31
-    assert answer.is_error is is_error
     assert (UNCONFIRMED in answer.text) is is_error
 
 
@@ -199,7 +202,7 @@ def test_one_lost_task_list_does_not_turn_a_hanging_reboot_into_a_success(monkey
     recorded["after"].append({"t": 10, "path": TASKS} | TASK_LISTS_WITHOUT_START["HTTP 595"])
     list_start(recorded, 12, "RUNNING")
     list_start(recorded, 31, "got timeout")
-    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    answer, _ = call(monkeypatch, recorded, "reboot_machine", expect=Outcome.ERROR)
     assert answer.is_error
     assert UNCONFIRMED in answer.text
 
@@ -261,7 +264,7 @@ def test_a_responding_qemu_does_not_turn_a_failed_reboot_into_a_success(monkeypa
     recorded = load_action_with_follow_up("qmreboot")
     get_task_status(recorded)["data"]["exitstatus"] = "VM quit/powerdown failed - got timeout"
     let_qemu_respond(recorded)
-    assert call(monkeypatch, recorded, "reboot_machine")[0].is_error
+    assert call(monkeypatch, recorded, "reboot_machine", expect=Outcome.ERROR)[0].is_error
 
 
 def test_a_start_that_is_still_running_after_the_wait_may_yet_fail(monkeypatch):
@@ -318,16 +321,17 @@ def test_a_start_that_times_out_on_the_lock_does_not_decide_a_slow_reboot(monkey
     list_start(recorded, 13, "RUNNING")
     list_start(recorded, 25, status)
     list_start_of_another_user(recorded, 3, 13)
-    answer, replay = call(monkeypatch, recorded, "reboot_machine")
+    answer, replay = call(
+        monkeypatch, recorded, "reboot_machine", expect=expect_error_if(status != "OK")
+    )
     assert replay.clock.now > 25
-    assert answer.is_error is (status != "OK")
     assert "lock" not in answer.text
 
 
 def test_a_reboot_fails_if_its_only_start_times_out_on_the_lock(monkeypatch):
     recorded = load_action_with_follow_up("qmreboot")
     list_start(recorded, 11, "can't lock file '/var/lock/qemu-server/lock-105.conf' - got timeout")
-    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    answer, _ = call(monkeypatch, recorded, "reboot_machine", expect=Outcome.ERROR)
     assert answer.is_error
     assert "can't lock file" in answer.text
 
@@ -341,7 +345,7 @@ def test_only_a_start_that_held_the_lock_excuses_a_timeout(monkeypatch, task_typ
     list_start(recorded, 14, "got timeout")
     recorded["after"][-1]["data"][0] |= {"type": task_type, "endtime": START_TIME + ended}
     list_start_of_another_user(recorded, 3, 13)
-    answer, _ = call(monkeypatch, recorded, "reboot_machine")
+    answer, _ = call(monkeypatch, recorded, "reboot_machine", expect=Outcome.ERROR)
     assert answer.is_error
     assert "can't lock file" in answer.text
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.outcomes import Outcome
 from tests.support.periods import build_recorded_call
 from tests.support.replay import load_recording
 from tests.support.transcripts import run_scenario
@@ -14,8 +15,7 @@ def start_vm(patch, **changes):
     (response,) = (row for row in load_recording(STATE)["api"] if row["path"] == START)
     scenario = build_recorded_call(STATE)
     scenario.recorded["post"] = response | {"path": f"/{START}", "body": {}} | changes
-    answer, replay = run_scenario(scenario, patch)
-    assert answer.is_error
+    answer, replay = run_scenario(scenario, patch, Outcome.ERROR)
     assert len(replay.posts) == 1
     return answer.text
 

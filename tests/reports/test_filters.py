@@ -10,6 +10,7 @@ from src.reports.filters import Filters, parse_status, suggest_alternatives
 from src.settings import Settings
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Call
+from tests.support.outcomes import Outcome
 
 NAMES = {
     100: "home-assistant",
@@ -142,8 +143,7 @@ def test_a_status_synonym_selects_the_same_machines_as_the_status(call, sample_c
 
 
 def test_an_invalid_status_is_refused_before_any_request(call, sample_cluster):
-    answer = call("list_machines", status="broken")
-    assert answer.is_error
+    answer = call("list_machines", expect=Outcome.ERROR, status="broken")
     assert '"broken" is not a valid status. Use running, stopped, unknown or' in answer.text
     with pytest.raises(ProxmoxError, match="paused, suspended"):
         ProxmoxClient(Settings.read()).get_all_machines(status="broken")
@@ -159,7 +159,7 @@ def test_a_machine_label_from_an_answer_works_as_a_name_filter(
 
 def test_power_tools_require_the_exact_node_name(call: Call, sample_cluster: Cluster) -> None:
     for node in ("PVE2", "pve2.example.com", "pve1"):
-        assert call("start_machine", vm_id=106, node=node).is_error
+        assert call("start_machine", expect=Outcome.ERROR, vm_id=106, node=node).is_error
     assert sample_cluster.posts == []
 
 

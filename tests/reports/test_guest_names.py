@@ -7,6 +7,7 @@ import pytest
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
 from tests.support.faults import PVE3_OFFLINE, delay_response
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import replay_state
 from tests.support.scenarios import NOW, healthy_recording, healthy_scenario
@@ -38,7 +39,7 @@ def list_name_requests(monkeypatch, *overrides):
         {},
         {"tool": "list_machines"},
         {"tool": "list_machines", "name": "unifi"},
-        {"tool": "start_machine", "vm_id": 203, "node": "pve2"},
+        {"tool": "start_machine", "vm_id": 203, "node": "pve2", "expect": Outcome.ERROR},
     ],
     ids=str,
 )

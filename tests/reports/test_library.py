@@ -10,6 +10,7 @@ from src.models import ProxmoxError
 from tests.support.changing_cluster import ChangingCluster
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import call_tool
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_resource, set_response
 from tests.support.periods import build_recorded_call
 from tests.support.replay import load_recording
@@ -114,7 +115,8 @@ def test_any_other_id_is_refused_as_the_tools_refuse_it(start_cluster, vm_id):
     cluster = start_cluster()
     error = catch_error("get_machine_status", "pve1", vm_id)
     assert error == catch_error("set_machine_state", "pve1", vm_id, "stop")
-    assert call_tool("stop_machine", node="pve1", vm_id=vm_id).text.startswith(error)
+    answer = call_tool("stop_machine", expect=Outcome.ERROR, node="pve1", vm_id=vm_id)
+    assert answer.text.startswith(error)
     assert cluster.exchanges == []
 
 
@@ -122,7 +124,9 @@ def test_any_other_id_is_refused_as_the_tools_refuse_it(start_cluster, vm_id):
 @pytest.mark.parametrize("node", ["pve9", "PVE1"])
 def test_an_unknown_node_is_refused_with_the_names_of_the_nodes(start_cluster, method, node):
     start_cluster()
-    expected = call_tool("list_machines", node="pve9").text.replace("pve9", node)
+    expected = call_tool("list_machines", expect=Outcome.ERROR, node="pve9").text.replace(
+        "pve9", node
+    )
     assert expected.endswith("Known nodes: pve1, pve2, pve3.")
     assert catch_error(method, node) == expected
 

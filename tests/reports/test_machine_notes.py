@@ -7,6 +7,7 @@ import pytest
 from src import server
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
+from tests.support.outcomes import expect_error_if
 from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
@@ -49,7 +50,8 @@ def test_without_the_flag_no_output_has_a_note(ask, caplog, call):
     pending = set_response(
         "/nodes/pve1/qemu/100/pending", [{"key": "description", "pending": PASSWORD}]
     )
-    answer = ask(set_notes(PASSWORD), change, pending, **call)
+    is_sent = call.get("tool") in ("stop_machine", "reboot_machine")  # no response is recorded
+    answer = ask(set_notes(PASSWORD), change, pending, expect=expect_error_if(is_sent), **call)
     assert PASSWORD not in f"{answer} {caplog.text}"
     assert ("--notes" in answer.text) is (call is LOOKUP)
 

@@ -5,6 +5,7 @@ import pytest
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_rrd_gap
 from tests.support.faults import PVE3_OFFLINE
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import list_section, replay_state
 from tests.support.scenarios import healthy_recording
@@ -94,7 +95,7 @@ NO_FAILOVER = "HA does not manage the machine, so it will not fail over, even if
 )
 def test_a_refused_start_says_whether_the_machine_fails_over(ask, state, advice):
     offline = set_resource("node/pve3", status="offline"), set_resource("qemu/401", hastate=state)
-    answer = ask(*offline, tool="start_machine", vm_id=401, node="pve3")
+    answer = ask(*offline, tool="start_machine", expect=Outcome.ERROR, vm_id=401, node="pve3")
     assert answer.text.endswith(f"Nothing was sent. Check the node's power. {advice}")
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from src.transport.quorum import fetch_membership
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.outcomes import Outcome
 from tests.support.overrides import build_interface, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
@@ -58,7 +59,7 @@ def test_failover_sees_the_current_quorum(monkeypatch, state, is_quorate):
 def test_a_reboot_is_refused_only_without_the_current_quorum(monkeypatch, state, is_sent):
     running = set_row("/nodes/pve1/lxc", "vmid", 200, status="running")
     scenario = build_recorded_call(state, 0, running, tool="reboot_machine", vm_id=200, node="pve1")
-    answer, replay = run_scenario(scenario, monkeypatch)
+    answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)  # no POST is recorded
     assert bool(replay.posts) is is_sent
     assert ("The cluster has no quorum" in answer.text) is not is_sent
 

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import PVE3_OFFLINE, delay_response, silence_guest_agent
+from tests.support.outcomes import Outcome
 from tests.support.overrides import (
     build_interface,
     ensure_response,
@@ -299,7 +300,7 @@ def test_a_list_of_users_that_may_lack_one_says_so(list_machines, override):
 @pytest.mark.parametrize("function", ["explain_quorum", "fetch_served_storages"])
 def test_advice_that_lacks_a_part_says_so(list_machines, monkeypatch, function):
     monkeypatch.setattr(f"src.reports.reboot.advice.{function}", Mock(side_effect=KeyError))
-    answer = list_machines(node="pve1")
+    answer = list_machines(expect=Outcome.CRASH, node="pve1")
     assert list_section(answer, "If pve1")
     (line,) = list_section(answer, "Not checked")
     assert line.startswith("part of the advice on the reboot: unexpected response")

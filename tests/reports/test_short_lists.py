@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 
 from tests.support.cluster import Cluster, add_fakepve_task
 from tests.support.mcp_client import Call, Patch, call_tool
+from tests.support.outcomes import Outcome
 from tests.support.overrides import Override, set_resource, set_response, set_row
 from tests.support.replay import Row, load_recording, normalize_path
 from tests.support.scenarios import NOW as HEALTHY_NOW
@@ -227,7 +228,9 @@ def test_a_malformed_detail_does_not_hide_the_other_details(monkeypatch: Patch) 
         "/nodes/pve1/qemu/706/snapshot", [{"name": "current"}, {"snapstate": "?"}]
     )
     result, _ = run_scenario(
-        build_scenario_listing_few_machines("", use_recorded_machines(706), malformed), monkeypatch
+        build_scenario_listing_few_machines("", use_recorded_machines(706), malformed),
+        monkeypatch,
+        Outcome.CRASH,
     )
     assert "VM 706 (why706) |" in result.text
     assert "Disks on: local" in result.text

@@ -8,6 +8,7 @@ import anyio
 import pytest
 
 from tests.support.cluster import SECRET
+from tests.support.outcomes import Outcome, assert_outcome
 
 Patch = pytest.MonkeyPatch
 
@@ -52,10 +53,13 @@ def _validate_new_properties(validator: Any, properties: Any, data: Any, _: Any)
             yield from errors
 
 
-def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
+def call_tool(
+    tool: str, mode: str = "legacy", /, expect: Outcome = Outcome.SUCCESS, **arguments: Any
+) -> Answer:
     """Call a tool of the in-process server through a real MCP client.
 
-    `mode` selects the protocol version. Desktop clients use "legacy".
+    `mode` selects the protocol version. Desktop clients use "legacy". The test fails unless the
+    call ends as `expect` says.
     """
     # These imports take a second. At module level, they would delay pytest's other workers.
     from mcp import Client
@@ -71,4 +75,5 @@ def call_tool(tool: str, mode: str = "legacy", /, **arguments: Any) -> Answer:
         _get_output_validator(tool).validate(result.structured_content)
     assert SECRET not in result.model_dump_json()
     (content,) = result.content
+    assert_outcome(content.text, bool(result.is_error), expect)
     return Answer(content.text, bool(result.is_error), result.structured_content)

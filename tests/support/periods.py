@@ -5,6 +5,7 @@ from datetime import datetime
 from typing import Any
 
 from tests.support.mcp_client import Answer, Patch
+from tests.support.outcomes import Outcome
 from tests.support.overrides import Override
 from tests.support.replay import RECORDINGS, Row, load_recording
 from tests.support.scenarios import Scenario
@@ -49,9 +50,11 @@ def build_recorded_call(
     return build_other_call(scenario, tool, **arguments) if tool else scenario
 
 
-def replay_state(patch: Patch, state: str, *args: Any, **options: Any) -> Answer:
-    """Return the answer to a call. The arguments are those of `build_recorded_call`."""
-    return run_scenario(build_recorded_call(state, *args, **options), patch)[0]
+def replay_state(
+    patch: Patch, state: str, *args: Any, expect: Outcome = Outcome.SUCCESS, **options: Any
+) -> Answer:
+    """Return the answer to a call. The other arguments are those of `build_recorded_call`."""
+    return run_scenario(build_recorded_call(state, *args, **options), patch, expect)[0]
 
 
 def replay_everyday(patch: Patch, state: str, *args: Any, **options: Any) -> Answer:

@@ -12,6 +12,7 @@ from threading import Timer
 from typing import Any, Self
 
 from tests.support.cluster import SECRET
+from tests.support.outcomes import Outcome, assert_outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 
 ROOT = Path(__file__).parents[2]
@@ -77,12 +78,18 @@ class Server:
         """Send a tool call without waiting for the response, and return the request id."""
         return self.send("tools/call", name=tool, arguments=arguments)
 
-    def wait_for_result(self, request_id: int) -> Any:
-        """Wait for the response to the request with this id, and return its result."""
+    def wait_for_result(self, request_id: int, expect: Outcome = Outcome.SUCCESS) -> Any:
+        """Wait for the response to the request with this id, and return its result.
+
+        The result of a tool call must have the outcome `expect`.
+        """
         assert self.process.stdout
         while request_id not in self.answers:
             self._store_message(self.process.stdout.readline())
-        return self.answers[request_id]["result"]
+        result = self.answers[request_id]["result"]
+        for content in result.get("content", ()):
+            assert_outcome(content["text"], result.get("isError", False), expect)
+        return result
 
     def _store_message(self, line: bytes) -> None:
         """Store a JSON-RPC message. Anything else on stdout fails the test."""
@@ -94,9 +101,9 @@ class Server:
         """Send a JSON-RPC request, wait for the response, and return its result."""
         return self.wait_for_result(self.send(method, **params))
 
-    def call_tool(self, tool: str, **arguments: Any) -> Any:
+    def call_tool(self, tool: str, expect: Outcome = Outcome.SUCCESS, **arguments: Any) -> Any:
         """Call a tool, wait for the response, and return its result."""
-        return self.wait_for_result(self.send_tool_call(tool, **arguments))
+        return self.wait_for_result(self.send_tool_call(tool, **arguments), expect)
 
     def read_until(self, condition: Callable[[], Any]) -> None:
         """Wait until `condition()` is true, and keep the stdout pipe from filling up meanwhile."""

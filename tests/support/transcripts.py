@@ -14,6 +14,7 @@ from src.app import calls
 from tests.support.baseline import ACTIVITY_MARKER, BaselineDiffer
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Answer, Patch, call_tool
+from tests.support.outcomes import Outcome
 from tests.support.replay import Replay
 from tests.support.scenarios import Scenario, healthy_scenario
 
@@ -29,12 +30,14 @@ BASELINE_SCENARIOS = [
 POWER_RESULT_FIELDS = ("status", "changed", "finished")  # in structured content
 
 
-def run_scenario(scenario: Scenario, patch: Patch) -> tuple[Answer, Replay]:
+def run_scenario(
+    scenario: Scenario, patch: Patch, expect: Outcome = Outcome.SUCCESS
+) -> tuple[Answer, Replay]:
     """Run a scenario with a new client. Return the answer and the replay that served it."""
     replay = Replay(scenario.recorded, scenario.at)
     replay.start(patch)
     calls.get_or_create_client.cache_clear()
-    answer = call_tool(scenario.tool, **scenario.arguments)
+    answer = call_tool(scenario.tool, expect=expect, **scenario.arguments)
     assert not replay.unknown, (
         f"tests/support/healthy.py and the scenario lack {sorted(replay.unknown)}"
     )
@@ -62,13 +65,14 @@ def assert_golden(
     """Assert that the transcript of these scenarios equals tests/answers/NAME.txt.
 
     If `about` is given, the transcript includes only the answer lines that contain that text.
+    An error is always included, so a scenario passes with one only if the file has it.
     `details` has the labels of the machine details that matter here, such as "Last backup".
     """
     differ = BaselineDiffer(get_healthy_answers(), details)
     texts = []
     for scenario in scenarios:
-        answer, replay = run_scenario(scenario, patch)
-        new = [line for line in differ.diff(answer) if about in line]
+        answer, replay = run_scenario(scenario, patch, Outcome.SUCCESS_OR_ERROR)
+        new = [line for line in differ.diff(answer) if about in line or answer.is_error]
         texts.append("\n".join([*format_transcript_header(scenario, answer, replay), *new, ""]))
     assert_golden_text(name, "\n".join(texts))
 

@@ -23,6 +23,7 @@ from tests.support.certificates import serve_with_certificate_files
 from tests.support.cluster import NO_COROSYNC, NO_QUORUM, SECRET, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
+from tests.support.outcomes import Outcome
 from tests.support.replay import Clock
 
 Connect = Callable[..., ProxmoxClient]
@@ -200,8 +201,7 @@ def test_a_body_that_cannot_be_decoded_is_a_lost_response(call, sample_cluster, 
         return web.Response(body=body)
 
     sample_cluster.raw["/nodes/pve2/qemu/106/status/start"] = garble
-    answer = call("start_machine", vm_id=106, node="pve2")
-    assert answer.is_error
+    answer = call("start_machine", expect=Outcome.ERROR, vm_id=106, node="pve2")
     assert "was lost, so the outcome is unknown" in answer.text
     assert len(sample_cluster.posts) == 1
 
@@ -221,7 +221,8 @@ def test_a_bug_in_the_transport_is_logged_with_its_traceback(
 ) -> None:
     monkeypatch.setattr("src.transport.connection.Connection.send", Mock(side_effect=bug))
     arguments = {"vm_id": 100, "node": "pve1"} if tool == "start_machine" else {}
-    text = call(tool, **arguments).text
+    expect = Outcome.CRASH if tool == "start_machine" else Outcome.ERROR
+    text = call(tool, expect=expect, **arguments).text
     assert "log" in text
     assert "not from the Proxmox VE API" not in text
     assert bug in [record.exc_info[0] for record in caplog.records if record.exc_info]
@@ -307,7 +308,7 @@ def test_a_node_name_cannot_inject_anything_into_an_api_path(
 ) -> None:
     for node in ("pve1/qemu", "..", "pve1?x=1", "pve1#", "pve%31"):
         for tool, arguments in (("list_machines", {}), ("start_machine", {"vm_id": 100})):
-            assert "node must be" in call(tool, node=node, **arguments).text
+            assert "node must be" in call(tool, expect=Outcome.ERROR, node=node, **arguments).text
         with pytest.raises(ProxmoxError, match="node must be"):
             connect().get_machine_status(node, 100)
         for read in (connect().get_node_resources, connect().get_storage_status):

@@ -10,6 +10,7 @@ from src.transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from src.transport.reader import ClusterReader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch
+from tests.support.outcomes import Outcome
 from tests.support.replay import ENVIRON, Replay
 from tests.support.scenarios import healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import run_scenario
@@ -30,7 +31,7 @@ def test_a_tool_call_times_out_after_ten_seconds_if_the_node_request_hangs(
     monkeypatch.setitem(ENVIRON, "PROXMOX_URL", urls)
     for tool in ("list_infrastructure", "list_machines", "list_storage"):
         scenario = healthy_scenario("", tool, *(delay_response(path, 60) for path in hanging))
-        answer, replay = run_scenario(scenario, monkeypatch)
+        answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
         assert replay.clock.now < 12.1
         assert answer.text.startswith("Proxmox did not respond in time")
 

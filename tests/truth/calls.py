@@ -136,8 +136,6 @@ def make_call(api: Api, call: Call, patch: Patch) -> Case:
 
 
 def find_faults(case: Case) -> list[Fault]:
-    if case.answer.is_error:
-        return [Fault("the call failed", case.answer.text, case.last_day)]
     faults = (fault for check in CHECKS for fault in check(case))
     return [*{(fault.statement, fault.reason): fault for fault in faults}.values()]
 

@@ -5,6 +5,7 @@ import pytest
 from tests.support.changing_cluster import new_client
 from tests.support.dead_mount import DeadMountHost
 from tests.support.faults import delay_response
+from tests.support.outcomes import expect_error_if
 from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.transcripts import run_scenario
@@ -107,7 +108,7 @@ def test_a_reboot_that_has_ended_names_the_lost_storage(monkeypatch, exit_status
         path = "/nodes/pve/lxc/201/status/current"
         status = recorded["before"][path]["data"] | {"uptime": 1}
         recorded["after"] = [{"t": 1, "path": path, "status": 200, "data": status}]
-    answer, _ = run_scenario(scenario, monkeypatch)
+    answer, _ = run_scenario(scenario, monkeypatch, expect_error_if(exit_status != "OK"))
     assert answer.data["finished"] if exit_status == "OK" else answer.is_error
     assert 'uses storage "nas", which pve reports as unavailable' in answer.text
 

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.events import add_task_at
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_machine, set_response
 from tests.support.scenarios import healthy_scenario
 from tests.support.stopped_vm import (
@@ -20,7 +21,7 @@ STAY_OFF = "may be running on another cluster, and must stay off here"
 LOCK = set_machine("qemu/100", lock="migrate")
 LOCAL_LOG = ["starting migration of VM 100 to node 'pve2' (10.0.0.12)"]
 REMOTE_LOG = ["remote: started tunnel worker 'UPID:pve2:1:1:1:qmtunnel:100:root@pam:'", *LOCAL_LOG]
-START_CALL = {"tool": "start_machine", "vm_id": 100, "node": "pve1"}
+START_CALL = {"tool": "start_machine", "vm_id": 100, "node": "pve1", "expect": Outcome.ERROR}
 CALLS = [
     {},
     {"tool": "list_machines", "name": "100"},
@@ -111,7 +112,8 @@ def test_other_migrated_machines_are_no_copies(ask, monkeypatch, case):
     state = *LONG_RUN, *OTHER_MACHINES[case]
     assert STAY_OFF not in ask(*state).text
     start = healthy_scenario("", "start_machine", *state, vm_id=100, node="pve1")
-    assert len(run_scenario(start, monkeypatch)[1].posts) == 1
+    _, replay = run_scenario(start, monkeypatch, Outcome.ERROR)  # the POST has no recorded response
+    assert len(replay.posts) == 1
 
 
 @pytest.mark.parametrize("call", [{}, START_CALL], ids=str)

@@ -6,6 +6,7 @@ The logs are synthetic. They follow the formats of LXC, Proxmox and apt in publi
 import pytest
 
 from tests.support.mcp_client import Patch
+from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import Override, set_response
 from tests.support.replay import Row, load_recording
 from tests.support.scenarios import NOW, Scenario, healthy_scenario, infrastructure_scenario
@@ -111,7 +112,7 @@ def test_every_tool_quotes_the_cause_of_a_failed_start(monkeypatch: Patch, case:
     start = build_power_action_scenario(name, "start_machine", log, status)
     assert (
         format_quotation(expected, start.arguments["vm_id"])
-        in run_scenario(start, monkeypatch)[0].text
+        in run_scenario(start, monkeypatch, Outcome.ERROR)[0].text
     )
     vm_id = STOPPED_IDS[task_type][0]
     failure = add_failed_task(task_type, vm_id, status, log)
@@ -157,7 +158,8 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
         healthy_scenario("", "list_machines", failure, config, name="204"),
         infrastructure_scenario("", failure, config),
     ):
-        result, _ = run_scenario(scenario, monkeypatch)
+        expect = expect_error_if(scenario.tool == "start_machine")
+        result, _ = run_scenario(scenario, monkeypatch, expect)
         assert "The container requires directory /mnt/optional." in result.text
         assert "ttyUSB0" not in result.text.replace("Devices: device /dev/ttyUSB0;", "")
 
@@ -183,7 +185,8 @@ def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, op
         healthy_scenario("", "list_machines", failure, config, name="204"),
         infrastructure_scenario("", failure, config),
     ):
-        text = run_scenario(scenario, monkeypatch)[0].text
+        expect = expect_error_if(scenario.tool == "start_machine")
+        text = run_scenario(scenario, monkeypatch, expect)[0].text
         assert f"Run ls -ld {path} on pve1, and check the path" in text
         assert [name for name in options if name in text] == ([option] if option else [])
 
@@ -201,7 +204,7 @@ def test_a_failed_shutdown_quotes_that_the_guest_agent_is_not_running(monkeypatc
     stop = build_power_action_scenario(
         "vm-shutdown-ignored", "stop_machine", [NO_AGENT_ERROR], SHUTDOWN_FAILED
     )
-    result, _ = run_scenario(stop, monkeypatch)
+    result, _ = run_scenario(stop, monkeypatch, Outcome.ERROR)
     assert format_quotation([NO_AGENT_ERROR, SHUTDOWN_FAILED], 101) in result.text
     failure = add_failed_task("qmshutdown", 100, SHUTDOWN_FAILED, [NO_AGENT_ERROR])
     for scenario in (

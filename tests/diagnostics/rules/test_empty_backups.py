@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.backup_nights import LAST_NIGHT, PREVIOUS_NIGHT, backup_log_path
 from tests.support.events import ROOT, add_task_at, forget_tasks_before
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.replay import load_recording
@@ -173,7 +174,7 @@ def test_a_start_that_meets_the_lock_advises_only_waiting(monkeypatch, task_type
     post, *after = (row | {"path": f"/{row['path']}", "t": 0} for row in rows if row["answer"] > 4)
     after[-1]["data"][0]["type"] = task_type
     scenario.recorded.update(post=post | {"body": {}}, after=after)
-    answer, _ = run_scenario(scenario._replace(at=None), monkeypatch)
+    answer, _ = run_scenario(scenario._replace(at=None), monkeypatch, Outcome.ERROR)
     assert f"{holder} holds the lock. Wait until" in answer.text
     assert "stop it" not in answer.text
 

@@ -7,6 +7,7 @@ import pytest
 from src.diagnostics.rules.base import Finding, Rule, RuleContext, Severity, Topic
 from src.diagnostics.rules.registry import ALL_RULES
 from tests.support.mcp_client import Patch
+from tests.support.outcomes import Outcome
 from tests.support.overrides import (
     NODES,
     Override,
@@ -120,7 +121,6 @@ add_scenario(
 add_scenario(
     "the request for /cluster/resources fails", set_response("/cluster/resources", None, 500)
 )
-add_scenario("a malformed response", set_response("/cluster/ceph/status", {"health": "?"}))
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
@@ -128,6 +128,13 @@ def test_list_infrastructure_reports_problems_and_unchecked_items(
     monkeypatch: Patch, name: str
 ) -> None:
     assert_golden(f"{TOOL}/{name}", SCENARIOS[name], monkeypatch)
+
+
+def test_a_malformed_response_leaves_only_its_subject_unchecked(ask) -> None:
+    answer = ask(set_response("/cluster/ceph/status", {"health": "?"}), expect=Outcome.CRASH)
+    assert not answer.data["attention"]
+    gaps = set(answer.data["not_seen"]) - set(ask().data["not_seen"])
+    assert gaps == {"Ceph: unexpected response from Proxmox, see the server log"}
 
 
 def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: Patch) -> None:
@@ -139,7 +146,7 @@ def test_findings_are_kept_if_their_rule_later_raises_an_exception(monkeypatch: 
         "src.reports.infrastructure.ALL_RULES",
         [*ALL_RULES, Rule("the rest", Topic.CLUSTER, failing_rule)],
     )
-    result, _ = run_scenario(infrastructure_scenario(""), monkeypatch)
+    result, _ = run_scenario(infrastructure_scenario(""), monkeypatch, Outcome.CRASH)
     lines = result.data["attention"]
     assert lines == [f"NOTICE: Trouble {number}." for number in range(30)]
     assert "the rest: unexpected response" in result.text

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.outcomes import expect_error_if
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.periods import replay_state
 
@@ -16,7 +17,7 @@ def test_a_frozen_vm_is_resumed_in_a_shell_and_not_stopped(ask, status, call):
         set_resource("qemu/100", status=status),
         set_response("/nodes/pve1/qemu/100/status/current", live),
     )
-    text = ask(*state, **call).text
+    text = ask(*state, expect=expect_error_if("vm_id" in call), **call).text
     is_frozen = status == "io-error"
     assert status in text
     assert ("repair the storage, then run qm resume" in text) is is_frozen
@@ -26,7 +27,9 @@ def test_a_frozen_vm_is_resumed_in_a_shell_and_not_stopped(ask, status, call):
 @pytest.mark.parametrize("call", [{}, {"tool": "start_machine", "vm_id": 101, "node": "pve1"}])
 @pytest.mark.parametrize("lock", ["create", "clone", "snapshot"])
 def test_an_incomplete_machine_is_unlocked_first(ask, lock, call):
-    text = ask(set_machine("qemu/101", lock=lock), **call).text
+    text = ask(
+        set_machine("qemu/101", lock=lock), expect=expect_error_if("vm_id" in call), **call
+    ).text
     assert "on the node: qm unlock 101." in text
     advice = "repeat the restore. Remove the machine only if it is an incomplete clone"
     assert (advice in text) is (lock != "snapshot")

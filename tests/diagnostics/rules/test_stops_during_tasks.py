@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.events import ROOT, START, add_task_at
+from tests.support.outcomes import Outcome
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, list_problems_of_vm, set_metrics_until
@@ -80,7 +81,7 @@ def test_the_problem_the_row_and_the_refusal_agree(ask, age, mode, is_excused):
     lookup = ask(*state, tool="list_machines", name="100")
     assert bool(list_stop_problems(lookup)) is not is_excused
     assert ("may start the guest again" in lookup.text) is is_excused
-    refusal = ask(*state, tool="start_machine", vm_id=100, node="pve1")
+    refusal = ask(*state, tool="start_machine", expect=Outcome.ERROR, vm_id=100, node="pve1")
     assert refusal.text.endswith("in a minute." if is_excused else "task's log in Proxmox.")
 
 
@@ -98,7 +99,13 @@ def test_in_the_first_hour_too_only_stop_mode_excuses_a_guest_that_shut_down(ask
 
 
 def test_a_refusal_in_the_first_hour_of_a_backup_advises_waiting(ask):
-    refusal = ask(*stop_during_backup(FIRST_HOUR), tool="start_machine", vm_id=100, node="pve1")
+    refusal = ask(
+        *stop_during_backup(FIRST_HOUR),
+        tool="start_machine",
+        expect=Outcome.ERROR,
+        vm_id=100,
+        node="pve1",
+    )
     assert refusal.text.endswith("in a minute.")
 
 

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from src.models import ProxmoxError
 from src.text.period import parse_period
 from src.text.times import TimeFormatter
+from tests.support.outcomes import Outcome
 from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
 
 PARIS = ZoneInfo("Europe/Paris")
@@ -272,4 +273,4 @@ def test_every_printed_time_is_accepted_and_means_the_same(first_age, second_age
     ],
 )
 def test_hours_in_the_wrong_order_may_have_been_meant_as_times_of_day(ask, since, until, hint):
-    assert f"UTC).{hint} Use a duration" in ask(since=since, until=until).text
+    assert f"UTC).{hint} Use a duration" in ask(expect=Outcome.ERROR, since=since, until=until).text

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.faults import add_finished_task
 from tests.support.golden import assert_golden_text
+from tests.support.outcomes import Outcome
 from tests.support.overrides import (
     ensure_response,
     set_machine,
@@ -91,8 +92,9 @@ def set_coarse_rrd_data(set_data, path, *episodes, timeframe="week", **options):
 def call_and_track(monkeypatch):
     """Provide a function that calls a tool and appends the requested API paths to its `paths`."""
 
-    def call(tool, *overrides, **arguments):
-        return run_scenario(healthy_scenario("", tool, *overrides, **arguments), monkeypatch)[0]
+    def call(tool, *overrides, expect=Outcome.SUCCESS, **arguments):
+        scenario = healthy_scenario("", tool, *overrides, **arguments)
+        return run_scenario(scenario, monkeypatch, expect)[0]
 
     def send(replay, request, **options):
         call.paths.append(request.url.partition("/api2/json")[2])
@@ -179,8 +181,7 @@ def test_the_timeline_of_a_busy_week_is_truncated_with_a_note(call_and_track):
 
 def test_an_invalid_period_is_refused_before_tasks_or_rrd_data_are_requested(call_and_track):
     for tool in ("list_infrastructure", "list_machines"):
-        result = call_and_track(tool, since="last night, around 2")
-        assert result.is_error
+        result = call_and_track(tool, expect=Outcome.ERROR, since="last night, around 2")
         assert "90m, 24h, 7d" in result.text
         assert "current time is Thu 2026-12-17 19:03 UTC" in result.text
     assert all(path.endswith(("/nodes", "/time", "/version")) for path in call_and_track.paths)
