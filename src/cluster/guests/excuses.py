@@ -115,7 +115,10 @@ def _fetch_request_without_run(history: TaskHistory, stop: Stop) -> Task | None:
 
 
 def _probe_stopped_for_reboot(history: TaskHistory, stop: Stop, request: Task) -> bool:
-    """Whether the node stopped a machine, or somebody did just before a boot that now hangs."""
+    """Whether the node stopped a machine, or somebody did just before a boot that now hangs.
+
+    Just before means within MAX_REBOOT_PREPARATION of the node's shutdown.
+    """
     if stop.cause is StopCause.IN_BULK and stop.node_boot_time:
         return True
     if not fetch_overdue_startall(history, stop.machine.node):
@@ -145,6 +148,11 @@ def _fetch_last_power_task(history: TaskHistory, machine: Machine) -> Task | Non
 
 
 def _probe_never_ran(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a machine is known not to have run since it was made.
+
+    A new or restored VM, and a guest from another cluster, may have arrived running. They count
+    only while the last week's RRD data rules that out.
+    """
     if stop.is_run_known or stop.run.start_task:
         return False
     if stop.machine.lock in CREATION_LOCKS or (stop.has_no_start and not stop.may_have_run):

@@ -27,7 +27,12 @@ POWER_OPERATIONS = (
 
 
 def probe_excused_by_task(history: TaskHistory, machine: Machine) -> bool:
-    """Whether a machine has a running task, and may be about to start or may just have started."""
+    """Whether a machine has a running task, and may be about to start or may just have started.
+
+    A task other than a backup counts for an hour, or for as long as it runs if it can start the
+    machine, as a migration can. A backup counts if it has shut the machine down, or if its log
+    cannot be read. A start in the last 30 s counts too, because the status can lag.
+    """
     if not machine.task:
         return False
     own_tasks = (task for task in history.running if task.vm_id == machine.vm_id)
