@@ -216,10 +216,13 @@ def test_list_machines_truncates_a_long_answer_with_a_note(call: Call, cluster: 
     assert f"Not shown: {answer.data['not_shown']} more rows" in answer.data["notes"][-1]
 
 
-def test_a_malformed_response_is_reported_as_an_error(call: Call, sample_cluster: Cluster) -> None:
+def test_a_malformed_response_is_reported_as_an_error(
+    call: Call, sample_cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
     sample_cluster.rows["/nodes"] = [{"node": "pve1"}]
     sample_cluster.rows["/nodes/pve1/qemu"] = [{"vmid": "no number"}]
     assert "could not process a response" in call("list_machines", expect=Outcome.CRASH).text
+    assert "ValueError" in caplog.text
 
 
 def test_each_failure_is_logged_once(
