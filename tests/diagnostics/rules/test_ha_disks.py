@@ -7,7 +7,7 @@ import pytest
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import NODES, set_resource, set_response, set_row
 from tests.support.periods import list_section
-from tests.support.replication import find_problems, forget_tasks, replay_replication
+from tests.support.replication import find_problems, forget_tasks, list_task, replay_replication
 from tests.support.scenarios import SHARED_STORAGE, infrastructure_scenario
 from tests.support.transcripts import run_scenario
 
@@ -240,8 +240,8 @@ def test_a_list_with_details_judges_all_its_guests(ask):
 
 
 STAYED_BEHIND = (
-    "If HA has moved CT 110 (homeassistant), its local disks stayed behind, so look for them "
-    "before you restore anything."
+    "If HA has moved CT 110 (homeassistant) in a failover, its local disks stayed behind, so look "
+    "for them before you restore anything."
 )
 
 
@@ -252,6 +252,17 @@ def test_a_guest_in_state_error_has_the_nodes_that_may_hold_its_disks(replay, ca
         f"{STAYED_BEHIND} CT 110 (homeassistant) was last seen running on pve2, and has pve3 as "
         "its replication target."
     )
+
+
+def test_the_node_that_a_migration_has_taken_the_disks_from_is_not_named(replay):
+    long_ago = 1797000000
+    old_tasks = (
+        list_task("pve3", "vzstart", 110, long_ago),
+        list_task("pve3", "vzmigrate", 110, long_ago + 600),
+    )
+    answer = replay("ha-no-replica", forget_tasks(id="110"), *old_tasks)
+    (problem,) = find_problems(answer, "HA state error")
+    assert problem.endswith("anything. CT 110 (homeassistant) has pve3 as its replication target.")
 
 
 def test_without_a_run_elsewhere_or_a_job_no_node_is_named(replay):
