@@ -8,6 +8,7 @@ Known limits:
 
 - A backfill or a copy of several days looks like a lasting loss.
 - A loss that comes less often than every other day gets no date.
+- After a large sudden loss, there is no date until the lasting loss is seen to continue.
 - After a pool is enlarged or cleaned up, the loss gets no date for up to a week.
 """
 
@@ -50,10 +51,10 @@ def forecast_days_from_loss(week: History, month: History, current: Measurement)
     # With this size, the storages of a pool get the same result, however much each of them holds.
     size = max(row.free for row in [*week, current])
     week = _restate_as_usage(week, size)
-    days = calculate_days_left(current.free, _calculate_lasting_rate(week))
+    (current,) = _restate_as_usage([current], size)
+    days = calculate_days_left(current.free, _calculate_lasting_rate(week, current))
     if days is None:
         return None
-    (current,) = _restate_as_usage([current], size)
     return None if is_harmless_cycle(week, _restate_as_usage(month, size), current) else days
 
 
@@ -68,16 +69,27 @@ def _restate_as_usage(history: History, size: float) -> History:
     return [Measurement(row.time, size, size - row.free) for row in history]
 
 
-def _calculate_lasting_rate(history: History) -> float:
+def _calculate_lasting_rate(history: History, current: Measurement) -> float:
     """Return the bytes lost per day over the last six days, without one-off losses."""
     usages = find_past_usages(history, range(LOSS_DAYS, -1, -1))
     if not usages:
         return 0
-    average = (usages[-1] - usages[0]) / LOSS_DAYS
+    rate = (usages[-1] - usages[0]) / LOSS_DAYS
     usual = _calculate_usual_daily_loss(usages)
-    rate = average if average <= MAX_AVERAGE_FACTOR * usual else usual
+    loss = max(usages[-1], current.used) - usages[0]
+    if loss > MAX_AVERAGE_FACTOR * usual * LOSS_DAYS:
+        # The one-off loss may be a new quota, after which the pool's rate no longer applies.
+        has_continued = _measure_loss_since_largest_step([*history, current]) > usual / 2
+        rate = min(rate, usual) if has_continued else 0
     # Space that comes back every few days is lost on most days too, but reaches no new low.
     return rate if _measure_rise_of_peaks(history) > rate / 2 else 0
+
+
+def _measure_loss_since_largest_step(history: History) -> float:
+    steps = [after.used - before.used for before, after in pairwise(history)]
+    # The rows are averages, so a step can reach into the next row.
+    later_steps = steps[steps.index(max(steps)) + 2 :]
+    return sum(later_steps)
 
 
 def _calculate_usual_daily_loss(usages: list[float]) -> float:

@@ -39,7 +39,7 @@ class Shortage(NamedTuple):
 
     severity: Severity
     storages: list[Storage]
-    forecast: Forecast  # of the first storage
+    forecast: Forecast  # of the first storage, unless that is too full for a date
 
     def concerns(self, storages: list[Storage]) -> bool:
         return _overlap(storages, self.storages)
@@ -55,8 +55,9 @@ def fetch_shortages(
     storages = [forecast.storage for forecast in forecasts if _overlap([forecast.storage], judged)]
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:
-            forecast = next(forecast for forecast in forecasts if forecast.storage is group[0])
-            root_disk = _find_endangered_root_disk(reader, group, relevant)
+            forecast = _choose_forecast(group, forecasts)
+            is_imminent = forecast.storage.full_in_days == 0
+            root_disk = _find_root_disk(reader, group, relevant) if is_imminent else []
             yield Shortage(severity, [*group, *root_disk], forecast)
 
 
@@ -79,15 +80,21 @@ def _overlap(first: list[Storage], second: list[Storage]) -> bool:
     return not set(list_node_storages(first)).isdisjoint(list_node_storages(second))
 
 
-def _find_endangered_root_disk(
+def _choose_forecast(group: list[Storage], forecasts: list[Forecast]) -> Forecast:
+    """Return the forecast of the fullest storage with a date within a month, or of the first."""
+    members = [f for storage in group for f in forecasts if _overlap([f.storage], [storage])]
+    return next((f for f in members if rank_by_date(f.storage) <= FORECAST_NOTICE_DAYS), members[0])
+
+
+def _find_root_disk(
     reader: ClusterReader, group: list[Storage], storages: list[Storage]
-) -> Iterator[Storage]:
-    """Yield the root disk if a group will fill it within a day, and does not include it yet."""
-    first = group[0]
-    if first.full_in_days == 0 and not any(storage.storage == ROOT_DISK for storage in group):
-        node = reader.nodes[first.nodes[0]]
-        if any(shares_root_disk(storage, node, storages) for storage in group):
-            yield build_root_disk(node, storages)
+) -> list[Storage]:
+    """Return the root disk if it shares a group's space, and the group does not include it yet."""
+    if any(storage.storage == ROOT_DISK for storage in group):
+        return []
+    node = reader.nodes[group[0].nodes[0]]
+    is_shared = any(shares_root_disk(storage, node, storages) for storage in group)
+    return [build_root_disk(node, storages)] if is_shared else []
 
 
 def _fetch_groups_sharing_space(

@@ -140,7 +140,7 @@ def _build_pool_finding(
         sentences.append(describe_effects(with_room))
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
-        sentences += [_describe_usage(group), *_describe_forecast(shortage.forecast)]
+        sentences += [_describe_usage(group), *_describe_forecast(shortage)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, group[0].storage))
         sentences += _explain_contents(context, group, shortage.forecast)
@@ -169,7 +169,7 @@ def _build_storage_finding(
     is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
-        *_describe_forecast(forecast),
+        *_describe_forecast(shortage),
         describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group, forecast)),
         _explain_next_step(context, shortage, all_storages),
@@ -297,13 +297,19 @@ def _is_one_file_system(group: list[Storage]) -> bool:
     return len({storage.total for storage in group if storage.type == "dir"}) <= 1
 
 
-def _describe_forecast(forecast: Forecast) -> Iterator[str]:
+def _describe_forecast(shortage: Shortage) -> Iterator[str]:
+    """Add what `_describe_usage` does not say about the date."""
+    first = shortage.storages[0]
+    forecast = shortage.forecast
+    name = quote(forecast.storage.storage)
+    if first.full_in_days is None and (days := forecast.storage.full_in_days) is not None:
+        yield f"Storage {name} will be {format_days_left(days)}."
     if forecast.surge:
         yield _describe_surge(forecast.surge)
     if forecast.is_filled_by_others:
         yield (
-            f"The usage of {quote(forecast.storage.storage)} itself has not grown enough to "
-            "explain this forecast: something else is taking the free space."
+            f"The usage of {name} itself has not grown enough to explain this forecast, so check "
+            "what else uses the space."
         )
 
 

@@ -94,7 +94,7 @@ def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
     assert problem == (
         'NOTICE: Storage "local-zfs" on pve is 74% full and will be full in about 9 days at its '
         'recent rate. It shares its free space with storage "local". The usage of "local-zfs" '
-        f"{OTHER_DATA}: something else is taking the free space. When its space runs out, backups "
+        f"{OTHER_DATA}, so check what else uses the space. When its space runs out, backups "
         'to storage "local" will fail, and containers, sparse disks and new snapshots will have no '
         f"room (reserved disks can still write). {ZFS_ADVICE}"
     )
@@ -297,6 +297,15 @@ def test_a_pool_passes_no_date_to_a_dataset_that_its_quota_limits(replay, step):
     assert (find_dates(answer, "local"), find_dates(answer, "local-zfs")) == ({None}, {4})
 
 
+@pytest.mark.parametrize("hours", [0.1, 2, 5, 12, 26, 60])
+def test_a_new_quota_gets_no_date_from_the_earlier_loss_of_its_pool(replay, step, hours):
+    def figures_at(age):
+        return (220 if age < hours * HOUR else 2170 + 10 * age / DAY), 170
+
+    answer = replay(*set_history("local", figures_at, step), tool="list_storage")
+    assert find_dates(answer, "local") == {None}
+
+
 def test_no_date_passes_between_the_local_storages_of_two_nodes(replay, step):
     usages = {"local": lambda _: 170, "local-zfs": lambda _: 560}
     state = (
@@ -325,6 +334,26 @@ def test_a_surge_on_the_default_storage_names_the_root_disk(replay, step):
     (problem,) = list_space_problems(replay(*fill_rpool(step, two_nights_at, free=70), root_disk))
     assert 'It shares its free space with storage "local", the root disk.' in problem
     assert "the node will be unable to write its configuration" in problem
+
+
+@pytest.mark.parametrize("percent", [78, 94], ids=["storages", "pool"])
+def test_a_storage_that_is_too_full_for_a_date_does_not_hide_a_surge_beside_it(
+    replay, step, percent
+):
+    root_disk = set_row("/nodes", "node", "pve", disk=70 * GIB, maxdisk=80 * GIB)
+    state = fill_rpool(step, lambda age: 70 - 30 * min(count_nights(age), 2), free=10)
+    answer = replay(*state, root_disk, allocate("rpool", percent))
+    (problem,) = (line for line in list_section(answer, "Problems") if "full" in line)
+    assert 'Storage "local-zfs" on pve is 98% full.' in problem
+    assert 'Storage "local" will be full within a day at its recent rate. It grew by 30' in problem
+    assert "the node will be unable to write its configuration" in problem
+
+
+def test_a_distant_date_is_no_comfort_for_a_storage_that_is_98_percent_full(replay, step):
+    usages = {"local": lambda _: 20, "local-zfs": lambda age: 5000 - age / DAY}
+    state = share_space(lambda age: 90 + age / DAY, usages, step)
+    (problem,) = list_space_problems(replay(*state))
+    assert "will be full" not in problem
 
 
 def test_a_storage_of_a_fixed_size_gets_no_date_from_its_free_space(monkeypatch, step):
