@@ -8,10 +8,11 @@ Known limits:
 
 - A backfill or a copy of several days looks like a lasting loss.
 - A loss that comes less often than every other day gets no date.
-- After a large sudden loss, there is no date until the lasting loss is seen to continue.
+- A sudden loss of over three weeks' worth looks like a new quota, until the size changes again.
 - After a pool is enlarged or cleaned up, the loss gets no date for up to a week.
 """
 
+import math
 from itertools import pairwise
 
 from ...models import Storage
@@ -31,11 +32,13 @@ LOSS_DAYS = 6
 MIN_DAYS_WITH_LOSS = 4
 MAX_AVERAGE_FACTOR = 1.5  # of the usual daily loss; a higher average includes a one-off loss
 MIN_SHRINKAGE_RATIO = 0.1  # of the loss; below it, the storage's own usage decides
+MIN_QUOTA_FACTOR = 3  # of what the size had lost in the week before its largest step
+SAME_SIZE_RATIO = 0.001
 
 
 def find_surge_of_loss(week: History, storage: Storage, now: float) -> Surge | None:
     """Return the loss of free space if it exceeded what is left on each of the last two days."""
-    if not _has_shrunk(week):
+    if not _has_shrunk(week) or _has_new_quota(week, storage.total or 0):
         return None
     surge = find_surge(_restate_as_usage(week, storage.total or 0), storage, now)
     return surge._replace(is_own=False) if surge else None
@@ -46,15 +49,15 @@ def forecast_days_from_loss(week: History, month: History, current: Measurement)
 
     Returns None if there is no such loss, or if the `month` shows that it is undone every week.
     """
-    if not _has_shrunk(week):
+    if not _has_shrunk(week) or _has_new_quota(week, current.total):
         return None
     # With this size, the storages of a pool get the same result, however much each of them holds.
     size = max(row.free for row in [*week, current])
     week = _restate_as_usage(week, size)
-    (current,) = _restate_as_usage([current], size)
-    days = calculate_days_left(current.free, _calculate_lasting_rate(week, current))
+    days = calculate_days_left(current.free, _calculate_lasting_rate(week))
     if days is None:
         return None
+    (current,) = _restate_as_usage([current], size)
     return None if is_harmless_cycle(week, _restate_as_usage(month, size), current) else days
 
 
@@ -64,32 +67,37 @@ def _has_shrunk(history: History) -> bool:
     return shrinkage > MIN_SHRINKAGE_RATIO * measure_largest_fall([row.free for row in history])
 
 
+def _has_new_quota(week: History, current_size: float) -> bool:
+    """Whether the size fell in one large step, and has been fixed since.
+
+    Under a quota, the pool's earlier loss no longer applies.
+    """
+    sizes = [*(row.total for row in week), current_size]
+    falls = [before - after for before, after in pairwise(sizes)]
+    step = falls.index(max(falls))
+    # The rows are averages, so the step can reach into the rows next to it.
+    size_before = sizes[max(step - 1, 0)]
+    later_sizes = sizes[step + 2 :]
+    is_large = size_before - current_size > MIN_QUOTA_FACTOR * (sizes[0] - size_before)
+    is_fixed = all(math.isclose(s, current_size, rel_tol=SAME_SIZE_RATIO) for s in later_sizes)
+    return is_large and is_fixed
+
+
 def _restate_as_usage(history: History, size: float) -> History:
     """Return the history of a storage of a fixed size that had the same free space."""
     return [Measurement(row.time, size, size - row.free) for row in history]
 
 
-def _calculate_lasting_rate(history: History, current: Measurement) -> float:
+def _calculate_lasting_rate(history: History) -> float:
     """Return the bytes lost per day over the last six days, without one-off losses."""
     usages = find_past_usages(history, range(LOSS_DAYS, -1, -1))
     if not usages:
         return 0
-    rate = (usages[-1] - usages[0]) / LOSS_DAYS
+    average = (usages[-1] - usages[0]) / LOSS_DAYS
     usual = _calculate_usual_daily_loss(usages)
-    loss = max(usages[-1], current.used) - usages[0]
-    if loss > MAX_AVERAGE_FACTOR * usual * LOSS_DAYS:
-        # The one-off loss may be a new quota, after which the pool's rate no longer applies.
-        has_continued = _measure_loss_since_largest_step([*history, current]) > usual / 2
-        rate = min(rate, usual) if has_continued else 0
+    rate = average if average <= MAX_AVERAGE_FACTOR * usual else usual
     # Space that comes back every few days is lost on most days too, but reaches no new low.
     return rate if _measure_rise_of_peaks(history) > rate / 2 else 0
-
-
-def _measure_loss_since_largest_step(history: History) -> float:
-    steps = [after.used - before.used for before, after in pairwise(history)]
-    # The rows are averages, so a step can reach into the next row.
-    later_steps = steps[steps.index(max(steps)) + 2 :]
-    return sum(later_steps)
 
 
 def _calculate_usual_daily_loss(usages: list[float]) -> float:

@@ -41,6 +41,10 @@ class Shortage(NamedTuple):
     storages: list[Storage]
     forecast: Forecast  # of the first storage, unless that is too full for a date
 
+    @property
+    def has_date_of_sharer(self) -> bool:
+        return not _overlap([self.forecast.storage], self.storages[:1])
+
     def concerns(self, storages: list[Storage]) -> bool:
         return _overlap(storages, self.storages)
 
@@ -81,9 +85,10 @@ def _overlap(first: list[Storage], second: list[Storage]) -> bool:
 
 
 def _choose_forecast(group: list[Storage], forecasts: list[Forecast]) -> Forecast:
-    """Return the forecast of the fullest storage with a date within a month, or of the first."""
+    """Return the forecast of the fullest storage with a date within a week, or of the first."""
     members = [f for storage in group for f in forecasts if _overlap([f.storage], [storage])]
-    return next((f for f in members if rank_by_date(f.storage) <= FORECAST_NOTICE_DAYS), members[0])
+    urgent = (f for f in members if rank_by_date(f.storage) <= FORECAST_WARNING_DAYS)
+    return next(urgent, members[0])
 
 
 def _find_root_disk(

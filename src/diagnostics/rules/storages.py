@@ -142,7 +142,7 @@ def _build_pool_finding(
         group = _omit_mere_sharers(shortage.storages)
         sentences += [_describe_usage(group), *_describe_forecast(shortage)]
         if any(map(has_run_out, group)):
-            sentences.append(describe_effects(group, group[0].storage))
+            sentences.append(describe_effects(group, _choose_subject(shortage)))
         sentences += _explain_contents(context, group, shortage.forecast)
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
@@ -170,7 +170,7 @@ def _build_storage_finding(
     sentences = [
         _describe_usage(group),
         *_describe_forecast(shortage),
-        describe_effects(group, group[0].storage, has_guest_disks=not is_unused),
+        describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group, forecast)),
         _explain_next_step(context, shortage, all_storages),
     ]
@@ -299,18 +299,22 @@ def _is_one_file_system(group: list[Storage]) -> bool:
 
 def _describe_forecast(shortage: Shortage) -> Iterator[str]:
     """Add what `_describe_usage` does not say about the date."""
-    first = shortage.storages[0]
     forecast = shortage.forecast
     name = quote(forecast.storage.storage)
-    if first.full_in_days is None and (days := forecast.storage.full_in_days) is not None:
+    if shortage.has_date_of_sharer and (days := forecast.storage.full_in_days) is not None:
         yield f"Storage {name} will be {format_days_left(days)}."
     if forecast.surge:
         yield _describe_surge(forecast.surge)
-    if forecast.is_filled_by_others:
+    if forecast.is_filled_by_others and not shortage.has_date_of_sharer:
         yield (
             f"The usage of {name} itself has not grown enough to explain this forecast, so check "
             "what else uses the space."
         )
+
+
+def _choose_subject(shortage: Shortage) -> str:
+    """Return the storage that the effects may call "it": none, if another was named in between."""
+    return "" if shortage.has_date_of_sharer else shortage.storages[0].storage
 
 
 def _describe_surge(surge: Surge) -> str:

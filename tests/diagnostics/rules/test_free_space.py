@@ -306,6 +306,28 @@ def test_a_new_quota_gets_no_date_from_the_earlier_loss_of_its_pool(replay, step
     assert find_dates(answer, "local") == {None}
 
 
+def test_an_upload_under_a_new_quota_does_not_continue_the_loss_of_its_pool(replay, step):
+    def figures_at(age):
+        return (220 if age < DAY else 2170 + 10 * age / DAY), (176 if age < HOUR else 170)
+
+    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+
+
+def test_a_new_quota_is_no_surge(replay, step):
+    def figures_at(age):
+        return (200 if age < 5 * HOUR else 3170 + 40 * age / DAY), 170
+
+    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+
+
+@pytest.mark.parametrize("hours", [0.1, 3, 7])
+def test_a_lasting_loss_keeps_its_date_right_after_a_large_copy(replay, step, hours):
+    nightly, copy = grow_nightly(40), copy_once(130, 0.1, hours / 24)
+    state = fill_rpool(step, media_at=lambda age: nightly(age) + copy(age))
+    (problem,) = list_space_problems(replay(*state))
+    assert problem.startswith("WARNING")
+
+
 def test_no_date_passes_between_the_local_storages_of_two_nodes(replay, step):
     usages = {"local": lambda _: 170, "local-zfs": lambda _: 560}
     state = (
@@ -349,9 +371,29 @@ def test_a_storage_that_is_too_full_for_a_date_does_not_hide_a_surge_beside_it(
     assert "the node will be unable to write its configuration" in problem
 
 
+def test_a_surge_is_no_quota_if_its_second_night_is_larger(replay, step):
+    state = share_space(
+        lambda age: 70 + (0, 120, 200)[min(count_nights(age), 2)],
+        {"local-zfs": lambda _: 560},
+        step,
+    )
+    (problem,) = list_space_problems(replay(*state))
+    assert "will be full within a day" in problem
+
+
+def test_the_date_of_an_idle_storage_leaves_the_finding_about_the_full_one(replay, step):
+    usages = {"local": lambda age: 990 - 3 * age / DAY, "local-zfs": lambda _: 20}
+    (problem,) = list_space_problems(
+        replay(*share_space(lambda age: 10 + 3 * age / DAY, usages, step))
+    )
+    assert 'Storage "local-zfs" will be full in about 3 days' in problem
+    assert 'backups to storage "local" will fail' in problem
+    assert OTHER_DATA not in problem
+
+
 def test_a_distant_date_is_no_comfort_for_a_storage_that_is_98_percent_full(replay, step):
     usages = {"local": lambda _: 20, "local-zfs": lambda age: 5000 - age / DAY}
-    state = share_space(lambda age: 90 + age / DAY, usages, step)
+    state = share_space(lambda age: 20 + age / DAY, usages, step)
     (problem,) = list_space_problems(replay(*state))
     assert "will be full" not in problem
 
