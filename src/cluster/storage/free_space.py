@@ -8,11 +8,12 @@ Known limits:
 
 - A backfill or a copy of several days looks like a lasting loss.
 - A loss that comes less often than every other day gets no date.
-- A sudden loss of over three weeks' worth looks like a new quota, until the size changes again.
+- A sudden loss of over three times the week's earlier loss looks like a new quota, and hides a date
+  or a surge until the size falls again. A quota that takes less looks like a copy, so its dataset
+  keeps the pool's rate for up to three days.
 - After a pool is enlarged or cleaned up, the loss gets no date for up to a week.
 """
 
-import math
 from itertools import pairwise
 
 from ...models import Storage
@@ -33,7 +34,7 @@ MIN_DAYS_WITH_LOSS = 4
 MAX_AVERAGE_FACTOR = 1.5  # of the usual daily loss; a higher average includes a one-off loss
 MIN_SHRINKAGE_RATIO = 0.1  # of the loss; below it, the storage's own usage decides
 MIN_QUOTA_FACTOR = 3  # of what the size had lost in the week before its largest step
-SAME_SIZE_RATIO = 0.001
+MAX_DRIFT_RATIO = 0.05  # of that loss; snapshots still lower a directory's size under its quota
 
 
 def find_surge_of_loss(week: History, storage: Storage, now: float) -> Surge | None:
@@ -68,7 +69,7 @@ def _has_shrunk(history: History) -> bool:
 
 
 def _has_new_quota(week: History, current_size: float) -> bool:
-    """Whether the size fell in one large step, and has been fixed since.
+    """Whether the size fell in one large step, and has hardly fallen since.
 
     Under a quota, the pool's earlier loss no longer applies.
     """
@@ -76,11 +77,11 @@ def _has_new_quota(week: History, current_size: float) -> bool:
     falls = [before - after for before, after in pairwise(sizes)]
     step = falls.index(max(falls))
     # The rows are averages, so the step can reach into the rows next to it.
-    size_before = sizes[max(step - 1, 0)]
+    earlier_sizes = sizes[: max(step, 1)]
     later_sizes = sizes[step + 2 :]
-    is_large = size_before - current_size > MIN_QUOTA_FACTOR * (sizes[0] - size_before)
-    is_fixed = all(math.isclose(s, current_size, rel_tol=SAME_SIZE_RATIO) for s in later_sizes)
-    return is_large and is_fixed
+    earlier_loss = measure_largest_fall(earlier_sizes)
+    is_large = earlier_sizes[-1] - current_size > MIN_QUOTA_FACTOR * earlier_loss
+    return is_large and measure_largest_fall(later_sizes) <= MAX_DRIFT_RATIO * earlier_loss
 
 
 def _restate_as_usage(history: History, size: float) -> History:

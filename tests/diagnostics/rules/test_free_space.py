@@ -313,6 +313,18 @@ def test_an_upload_under_a_new_quota_does_not_continue_the_loss_of_its_pool(repl
     assert not list_space_problems(replay(*set_history("local", figures_at, step)))
 
 
+@pytest.mark.parametrize(
+    "size_at",
+    [lambda age: 220 + 0.5 * age / DAY, lambda age: 220 if age < DAY else 200],
+    ids=["snapshots grow", "it was raised"],
+)
+def test_a_new_quota_is_recognised_although_the_size_has_changed_since(replay, step, size_at):
+    def figures_at(age):
+        return (size_at(age) if age < 2 * DAY else 2170 + 10 * age / DAY), 170
+
+    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+
+
 def test_a_new_quota_is_no_surge(replay, step):
     def figures_at(age):
         return (200 if age < 5 * HOUR else 3170 + 40 * age / DAY), 170
@@ -371,12 +383,12 @@ def test_a_storage_that_is_too_full_for_a_date_does_not_hide_a_surge_beside_it(
     assert "the node will be unable to write its configuration" in problem
 
 
-def test_a_surge_is_no_quota_if_its_second_night_is_larger(replay, step):
-    state = share_space(
-        lambda age: 70 + (0, 120, 200)[min(count_nights(age), 2)],
-        {"local-zfs": lambda _: 560},
-        step,
-    )
+@pytest.mark.parametrize("cleaned_up", [0, 100])
+def test_a_surge_is_no_quota_if_its_second_night_is_larger(replay, step, cleaned_up):
+    def free_at(age):
+        return 70 + (0, 120, 200)[min(count_nights(age), 2)] - cleaned_up * (age > 4 * DAY)
+
+    state = share_space(free_at, {"local-zfs": lambda _: 560}, step)
     (problem,) = list_space_problems(replay(*state))
     assert "will be full within a day" in problem
 
