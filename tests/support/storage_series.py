@@ -30,12 +30,12 @@ def count_nights(age):
     return (age + 16 * HOUR) // DAY
 
 
-def build_rows(figures_at, step, days):
+def build_rows(figures_at, step, days, readings=READINGS_PER_ROW):
     rows = []
     for end in range(NOW // step * step - days * DAY + step, NOW + 1, step):
-        moments = range(end, end - step, -step // READINGS_PER_ROW)
+        moments = range(end, end - step, -step // readings)
         totals, usages = zip(*(figures_at(NOW - moment) for moment in moments), strict=True)
-        total, used = (sum(values) * GIB / READINGS_PER_ROW for values in (totals, usages))
+        total, used = (sum(values) * GIB / readings for values in (totals, usages))
         rows.append({"time": end, "total": total, "used": used})
     return rows
 
@@ -53,5 +53,6 @@ def set_history(name, figures_at, step=STEPS[0], reserve=0, node="pve"):
 
 def set_month(name, figures_at, step, days=30, node="pve"):
     """Set a storage's month. `step` is that of the week's rows."""
-    rows = build_rows(figures_at, MONTH_STEP_BY_STEP[step], days)
+    readings = 1 if step < HOUR else READINGS_PER_ROW  # a month of short rows is slow to build
+    rows = build_rows(figures_at, MONTH_STEP_BY_STEP[step], days, readings)
     return set_response(f"/nodes/{node}/storage/{name}/rrddata?timeframe=month", rows)

@@ -4,6 +4,8 @@ The states change the figures of the real hosts in tests/recordings. Sizes are i
 function such as `free_at` maps an age in seconds to a size.
 """
 
+from functools import cache
+
 import pytest
 
 from tests.support.overrides import set_response, set_row
@@ -47,6 +49,7 @@ def set_clock(recorded):
 
 def share_space(free_at, usages, step, node="pve"):
     """Give storages the same free space. `usages` has the function `used_at` of each storage."""
+    free_at = cache(free_at)
     overrides = []
     for name, used_at in usages.items():
 
@@ -71,9 +74,10 @@ def guest_disks_at(age):
 def fill_rpool(step, backups_at=lambda _: 170, media_at=lambda _: 0, free=200):
     """Share rpool between "local", "local-zfs" and a dataset that is no storage."""
 
+    size = free + guest_disks_at(0) + backups_at(0) + media_at(0)
+
     def free_at(age):
-        parts = guest_disks_at, backups_at, media_at
-        return free + sum(used_at(0) - used_at(age) for used_at in parts)
+        return size - guest_disks_at(age) - backups_at(age) - media_at(age)
 
     usages = {"local": backups_at, "local-zfs": guest_disks_at}
     return [allocate("rpool", 78), *share_space(free_at, usages, step)]
