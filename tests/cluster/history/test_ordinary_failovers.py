@@ -10,6 +10,7 @@ import pytest
 from tests.support.overrides import set_response, set_row
 from tests.support.periods import build_recorded_call, list_section
 from tests.support.replication import (
+    change_tasks,
     find_problems,
     forget_tasks,
     list_task,
@@ -56,7 +57,18 @@ def test_a_recovery_is_probable_if_the_node_has_no_tasks_listed(replay, call):
     assert problem.startswith("WARNING: HA probably recovered CT 120 (vaultwarden) at 10:22")
 
 
+def boot_pve1_at(time):
+    def override(recorded):
+        uptime = recorded["now"] - time
+        set_row("/nodes", "node", "pve1", uptime=uptime)(recorded)
+        recorded["before"]["/nodes/pve1/status"]["data"]["uptime"] = uptime
+
+    return override
+
+
 STILL_A_RECOVERY = {
+    "a later boot of the new node": [boot_pve1_at(RECOVERY + 120)],
+    "an online node whose LRM has stopped": [lose_at(LOSS, "pve2")],
     "an old stop on another node": [
         list_task("pve2", "vzstart", 120, LOSS - 40 * DAY),
         list_task("pve2", "vzshutdown", 120, LOSS - 30 * DAY),
@@ -85,10 +97,11 @@ def test_other_tasks_and_times_leave_it_a_recovery(replay, case):
     assert "after losing node pve3." in problem
 
 
-def boot_pve1(recorded):
-    uptime = recorded["now"] - (RECOVERY - 40)
-    set_row("/nodes", "node", "pve1", uptime=uptime)(recorded)
-    recorded["before"]["/nodes/pve1/status"]["data"]["uptime"] = uptime
+def start_as_user(recorded):
+    def change(rows):
+        return [row | {"user": "ops@pve"} if row["starttime"] == RECOVERY else row for row in rows]
+
+    change_tasks(change)(recorded)
 
 
 NO_RECOVERY = {
@@ -103,7 +116,8 @@ NO_RECOVERY = {
     "a stop": [list_task("pve1", "vzshutdown", 120, RECOVERY - 20)],
     "a stop on the lost node a day ago": [list_task("pve3", "vzshutdown", 120, LOSS - DAY)],
     "a task on another node a day ago": [list_task("pve1", "vzsnapshot", 120, LOSS - DAY)],
-    "a boot of the new node": [boot_pve1],
+    "a boot of the new node": [boot_pve1_at(RECOVERY - 40)],
+    "a start by another user": [start_as_user],
     "a shutdown of the node": [list_task("pve3", "stopall", "", LOSS - 15)],
     "two lost nodes": [set_row("/nodes", "node", "pve4", status="offline"), lose_at(LOSS, "pve4")],
     "no HA status": [set_response(HA_STATUS, None, 500, "got timeout")],
@@ -148,7 +162,12 @@ def test_the_warning_stays_after_the_nodes_return(replay):
     assert find_problems(answer, f"after pve3 went offline. {LOST_WRITES}")
 
 
+def wait_a_day(recorded):
+    recorded["now"] += DAY
+
+
 NO_LOST_WRITES = {
+    "over a day ago": [wait_a_day],
     "shared storage": [set_response("/cluster/replication", [])],
     "a migration by policy": [list_task("pve3", "vzmigrate", 120, SHUTDOWN + 3)],
     "a restart on the same node": [
@@ -164,8 +183,18 @@ NO_LOST_WRITES = {
 
 @pytest.mark.parametrize("case", NO_LOST_WRITES)
 def test_other_starts_after_a_stop_lose_no_writes(replay, case):
-    answer = replay("shut-down-next-day", *NO_LOST_WRITES[case])
+    answer = replay("shut-down-next-day", *NO_LOST_WRITES[case], name="120")
     assert not find_problems(answer, "CT 120 (vaultwarden) on")
+    overview = replay("shut-down-next-day", *NO_LOST_WRITES[case])
+    assert not find_problems(overview, "CT 120 (vaultwarden) on")
+
+
+def test_a_recovery_is_not_also_reported_as_a_start_after_a_shutdown(replay):
+    assert len(find_problems(replay("off-6-min"), "the last sync are lost")) == 1
+
+
+def test_a_node_that_has_shut_down_gets_no_loss_of_contact(replay):
+    assert "Contact with" not in replay("shut-down-next-day").text
 
 
 @pytest.mark.parametrize("state", ["migrated", "back-failback"])

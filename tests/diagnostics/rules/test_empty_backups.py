@@ -74,6 +74,11 @@ def test_the_warning_stays_if_somebody_starts_the_vm(ask, call):
     assert "VM 105 (noos) has no disks." in problem
 
 
+def test_the_configuration_of_a_vm_on_an_offline_node_is_no_gap(ask):
+    offline = set_row("/nodes", "node", "pve1", status="offline")
+    assert "configurations" not in ask(fail_restore(-2 * DAY), offline).text
+
+
 def test_a_vm_that_boots_from_the_network_has_only_the_notice(monkeypatch):
     config = {"ostype": "l26", "net0": "virtio,bridge=vmbr0", "boot": "order=net0"}
     intact = set_response("/nodes/pve/qemu/104/config", config)

@@ -5,14 +5,16 @@ function such as `free_at` maps an age in seconds to a size.
 """
 
 from functools import cache
+from itertools import chain
 
 import pytest
 
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import NODES, set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.storage_series import (
     GIB,
     NOW,
+    STATE,
     STEPS,
     count_nights,
     find_storage,
@@ -156,6 +158,28 @@ def test_ceph_gets_a_finding_once_one_of_its_storages_is_half_full(
     state = fill_ceph(step, vm_disks, grow_nightly(46, 400))
     answer = replay(*state, state="ceph-layouts/cephfs-with-standby")
     assert len(list_space_problems(answer)) == findings
+
+
+def test_an_emptier_storage_on_another_ceph_shares_no_date_and_has_no_finding(replay, step):
+    external = set_row("/storage", "storage", "cephfs", monhost="192.0.2.50")
+    state = fill_ceph(step, 600, grow_nightly(46, 400))
+    steady = [set_history("vmpool", lambda _: (1000, 600), step, node=node) for node in NODES]
+    answer = replay(
+        *state,
+        *chain(*steady),
+        external,
+        state="ceph-layouts/cephfs-with-standby",
+        tool="list_storage",
+    )
+    assert (find_dates(answer, "vmpool"), find_dates(answer, "cephfs")) == ({None}, {10})
+    assert not list_space_problems(answer)
+
+
+def test_a_full_storage_shows_the_distant_date_of_a_sharer(replay, step):
+    usages = {"local": grow_nightly(2, 100), "local-zfs": lambda _: 2000}
+    state = share_space(lambda _: 200, usages, step)
+    (problem,) = list_space_problems(replay(*state))
+    assert '"local-zfs" on pve is 91% full and will be full in about 100 days' in problem
 
 
 @pytest.mark.parametrize("storage_type", ["nfs", "pbs"])
@@ -414,9 +438,14 @@ def test_a_distant_date_is_no_comfort_for_a_storage_that_is_98_percent_full(repl
     assert "will be full" not in problem
 
 
-def test_a_storage_of_a_fixed_size_gets_no_date_from_its_free_space(monkeypatch, step):
+@pytest.mark.parametrize("daily_drift", [0, 0.001])
+def test_a_storage_of_a_fixed_size_gets_no_date_from_its_free_space(monkeypatch, step, daily_drift):
     nightly, new_disk = grow_nightly(1, 80), copy_once(40, 1, 1.5)
-    history = set_history("local-lvm", lambda age: (100, nightly(age) + new_disk(age)), step)
+
+    def figures_at(age):
+        return 100 + daily_drift * age / DAY, nightly(age) + new_disk(age)
+
+    history = set_history("local-lvm", figures_at, step)
     answer = replay_host(monkeypatch, *history, tool="list_storage")
     assert find_dates(answer, "local-lvm") == {None}
 
@@ -440,3 +469,34 @@ def test_the_forecast_for_two_namespaces_of_a_fixed_size_needs_only_their_histor
     assert list_paths(2) - list_paths(0) == {
         f"/nodes/pve1/storage/{name}/rrddata?timeframe=month" for name in ("pbs", "pbs-lab")
     }
+
+
+def test_a_surge_on_another_pool_does_not_name_the_root_disk(replay, step):
+    usages = {"backup": two_nights_at, "tank": lambda _: 560}
+    state = share_space(lambda age: 240 - two_nights_at(age), usages, step)
+    (problem,) = list_space_problems(replay(*state))
+    assert "within a day" in problem
+    assert "root disk" not in problem
+
+
+def list_requested_paths(monkeypatch, state, *overrides, **call):
+    scenario = build_recorded_call(state, -1, set_clock, *overrides, **call)
+    return set(run_scenario(scenario, monkeypatch)[1].source_by_path)
+
+
+def test_a_full_root_disk_has_no_history_to_request(monkeypatch):
+    root_disk = set_row("/nodes", "node", "pve", disk=1900 * GIB, maxdisk=2100 * GIB)
+    state = *fill_rpool(STEPS[0]), root_disk
+    paths = list_requested_paths(monkeypatch, "zfs/healthy", *state, tool="list_infrastructure")
+    assert not [path for path in paths if "/storage/root" in path]
+
+
+def test_a_lookup_requests_no_history_for_a_second_directory_on_a_file_system(monkeypatch):
+    state = [
+        *set_history("local", lambda _: (100, 70)),
+        *set_history("local-lvm", lambda _: (100, 70)),
+        set_storage("local-lvm", type="dir"),
+    ]
+    paths = list_requested_paths(monkeypatch, STATE, *state, tool="list_machines", name="100")
+    assert "/nodes/pve/storage/local-lvm/rrddata?timeframe=week" in paths
+    assert "/nodes/pve/storage/local/rrddata?timeframe=week" not in paths

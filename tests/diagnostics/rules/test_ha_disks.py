@@ -215,6 +215,21 @@ def test_a_cluster_without_ha_gets_no_request(monkeypatch):
     assert not select_configs(paths)
 
 
+def test_a_single_node_gets_no_request_for_the_rules(monkeypatch):
+    assert RULES not in list_paths(monkeypatch, UNDER_HA, keep_only_pve1)[1]
+
+
+def test_a_guest_that_a_rule_ties_to_its_node_needs_no_configuration(monkeypatch):
+    _, paths = list_paths(monkeypatch, *NO_OTHER_HA, UNDER_HA, allow("pve1", strict=1))
+    assert not select_configs(paths)
+
+
+def test_a_configuration_that_cannot_be_read_is_one_gap(ask):
+    answer = ask(UNDER_HA, fail("/nodes/pve1/qemu/100/config?current=1"))
+    gaps = set(answer.data["not_seen"]) - set(ask().data["not_seen"])
+    assert [gap.partition(":")[0] for gap in gaps] == ["machine configurations on pve1"]
+
+
 def test_400_guests_on_shared_storage_in_a_backup_job_add_no_configuration(monkeypatch):
     vm_ids = range(1000, 1400)
     in_job = list_in_job(SHARED_DISK, "/srv/files", vm_ids=[400, 402, *vm_ids])
@@ -239,6 +254,7 @@ def test_a_list_with_details_judges_all_its_guests(ask):
     assert all(str(vm_id) in problem for vm_id in range(1000, 1040))
 
 
+NOW_IN_ERROR = 1799759930  # the time of the last call in ha-no-replica
 STAYED_BEHIND = (
     "If HA has moved CT 110 (homeassistant) in a failover, its local disks stayed behind, so look "
     "for them before you restore anything."
@@ -263,6 +279,13 @@ def test_the_node_that_a_migration_has_taken_the_disks_from_is_not_named(replay)
     answer = replay("ha-no-replica", forget_tasks(id="110"), *old_tasks)
     (problem,) = find_problems(answer, "HA state error")
     assert problem.endswith("anything. CT 110 (homeassistant) has pve3 as its replication target.")
+
+
+def test_a_failed_migration_has_taken_no_disks_along(replay):
+    answer = replay(
+        "ha-no-replica", list_task("pve1", "vzmigrate", 110, NOW_IN_ERROR + 5, "migration aborted")
+    )
+    assert find_problems(answer, "was last seen running on pve2")
 
 
 def test_without_a_run_elsewhere_or_a_job_no_node_is_named(replay):
