@@ -2,12 +2,12 @@
 
 from typing import TypedDict
 
-from ...models import ProxmoxError
+from ...models import ProxmoxError, share
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Row, parse_rows
+from ...transport.values import Row, parse_int, parse_rows
 
 
 class CephStatus(TypedDict, total=False):
@@ -77,6 +77,12 @@ def fetch_ceph_status(reader: ClusterReader) -> CephStatus | ProxmoxError | None
         return reader.fetch(CEPH_STATUS)
     host = fetch_ceph_host(reader)
     return reader.fetch(NODE_CEPH_STATUS, host) if host else None
+
+
+def parse_raw_fullness(status: CephStatus) -> float:
+    """Return the used fraction of all OSDs together, or 0 if it is unknown."""
+    figures = status.get("pgmap", {})
+    return share(parse_int(figures.get("bytes_used")), parse_int(figures.get("bytes_total")))
 
 
 def list_placement_group_states(status: CephStatus) -> list[tuple[set[str], int]]:

@@ -1,7 +1,7 @@
 """When each storage will be full, or else how its usage has changed.
 
-A storage's own usage (`growth`) and the loss of its free space (`free_space`) can each give a date.
-The earliest date counts, also for the storages that share the free space.
+Each storage's history gives an `Outlook`. Of the storages that share their free space, the earliest
+date counts for all, unless it is distant and the recent loss of one of them contradicts it.
 """
 
 import math
@@ -10,31 +10,27 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...transport.reader import ClusterReader
-from .free_space import find_surge_of_loss, forecast_days_from_loss
-from .growth import (
-    FORECAST_NOTICE_DAYS,
-    Surge,
-    classify_usage_trend,
-    find_surge,
-    forecast_days_left,
-    is_harmless_cycle,
-    measure_daily_growth,
-    select_last_week,
-    summarize_past_usage,
-)
+from .growth import FORECAST_NOTICE_DAYS, Growth
 from .history import (
     History,
-    Measurement,
     build_history_endpoint,
     fetch_history,
     get_current_measurement,
 )
-from .shared_space import fetch_sharers, get_free_space, list_possible_sharers
+from .outlook import Outlook, build_outlook
+from .shared_space import fetch_sharers, list_possible_sharers
+from .surges import Surge
+from .trends import classify_usage_trend, select_last_week, summarize_past_usage
 
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
 FORECAST_MAX_USAGE_RATIO = 0.98
 TREND_MIN_USAGE_RATIO = 0.5  # from this usage on, a storage without a forecast states its trend
-MIN_OWN_GROWTH_RATIO = 0.5  # of the free space; less growth by the date does not explain that date
+MIN_OWN_GROWTH_RATIO = 0.5  # of the growth behind a date; less does not explain that date
+SAME_USAGE_RATIO = 0.001  # a node measures its storages in turn
+# A loss that leaves more time contradicts no date, or each uploaded ISO would hide one for a week.
+RELEVANT_LOSS_DAYS = 60
+# A weekly step can fill a storage up to a week earlier than its average rate would.
+STEP_NOTICE_DAYS = FORECAST_NOTICE_DAYS + 7
 
 
 class Forecast(NamedTuple):
@@ -42,21 +38,14 @@ class Forecast(NamedTuple):
 
     Attributes:
         surge: The surge behind the date, if any.
-        daily_growth: The bytes per day by which its own usage has grown, or None if unknown.
+        is_filled_by_others: Whether other data is known to explain the date.
+        growing_sharer: The name of the storage that holds this data, or "" if none does.
     """
 
     storage: Storage
     surge: Surge | None = None
-    daily_growth: float | None = None
-
-    @property
-    def is_filled_by_others(self) -> bool:
-        """Whether the storage's own growth is known to be far from explaining its date."""
-        storage = self.storage
-        if storage.full_in_days is None or self.daily_growth is None:
-            return False
-        free = get_free_space(storage) if storage.available is None else storage.available
-        return self.daily_growth * (storage.full_in_days + 1) < MIN_OWN_GROWTH_RATIO * free
+    is_filled_by_others: bool = False
+    growing_sharer: str = ""
 
 
 def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -68,35 +57,35 @@ def fetch_forecasts(
 ) -> list[Forecast]:
     """Return a forecast for each storage, from a week of RRD data.
 
-    A date that the answer would show is checked against the month's data, which can reveal a weekly
-    cycle. Without `shows_every_date`, the answer shows a date only in a finding.
+    The month's data is read where weekly steps or a weekly cycle could change the answer. Without
+    `shows_every_date`, the answer shows a date only in a finding.
     """
 
-    def has_shown_date(storage: Storage) -> bool:
-        if storage.full_in_days is None:
+    def has_shown_date(outlook: Outlook) -> bool:
+        if outlook.growth is None:
             return False
-        return shows_every_date or _is_date_in_finding(storage, storages)
+        return shows_every_date or _is_date_in_finding(outlook.storage, outlook.growth, storages)
 
-    def needs_month(forecast: Forecast) -> bool:
-        return has_shown_date(forecast.storage) and not forecast.surge
+    def needs_month(outlook: Outlook) -> bool:
+        return not outlook.surge and (has_shown_date(outlook) or _may_have_weekly_steps(outlook))
 
     prefetch_histories(reader, storages)
-    forecasts = [
-        _fetch_forecast(reader, storage, month=[])
-        if _needs_forecast(storage, storages)
-        else Forecast(storage)
-        for storage in storages
+    weeks = [fetch_history(reader, s) if _needs_forecast(s, storages) else [] for s in storages]
+    outlooks = [
+        build_outlook(storage, week, [], reader.now)
+        for storage, week in zip(storages, weeks, strict=True)
     ]
-    to_check = filter(needs_month, forecasts)
-    reader.prefetch(*(build_history_endpoint(forecast.storage, "month") for forecast in to_check))
-    forecasts = [
-        _fetch_forecast(reader, storage, fetch_history(reader, storage, "month"))
-        if needs_month(forecast)
-        else forecast
-        for storage, forecast in zip(storages, forecasts, strict=True)
+    to_check = filter(needs_month, outlooks)
+    reader.prefetch(*(build_history_endpoint(outlook.storage, "month") for outlook in to_check))
+    outlooks = [
+        _fetch_with_month(reader, outlook.storage, week) if needs_month(outlook) else outlook
+        for outlook, week in zip(outlooks, weeks, strict=True)
     ]
-    dated = [forecast.storage for forecast in forecasts if has_shown_date(forecast.storage)]
-    return [_fetch_with_earliest_date(reader, forecast, dated, storages) for forecast in forecasts]
+    outlooks = [o if has_shown_date(o) else o._replace(growth=None) for o in outlooks]
+    return [
+        _fetch_forecast(reader, outlook, week, outlooks)
+        for outlook, week in zip(outlooks, weeks, strict=True)
+    ]
 
 
 def rank_by_date(storage: Storage) -> float:
@@ -116,55 +105,97 @@ def _can_have_date(storage: Storage) -> bool:
     return is_measured and storage.fullness < FORECAST_MAX_USAGE_RATIO
 
 
-def _is_date_in_finding(storage: Storage, storages: list[Storage]) -> bool:
+def _is_date_in_finding(storage: Storage, growth: Growth, storages: list[Storage]) -> bool:
     space = [storage, *list_possible_sharers(storage, storages)]
-    return rank_by_date(storage) <= FORECAST_NOTICE_DAYS or any(s.is_full for s in space)
+    return growth.days <= FORECAST_NOTICE_DAYS or any(s.is_full for s in space)
 
 
-def _fetch_forecast(reader: ClusterReader, storage: Storage, month: History) -> Forecast:
-    """Forecast from the week's data. Without rows for the `month`, no weekly cycle is found."""
-    week = fetch_history(reader, storage)
-    current = get_current_measurement(storage, reader.now)
-    surge = find_surge(week, storage, reader.now) or find_surge_of_loss(week, storage, reader.now)
-    days = 0 if surge else _find_earlier_date(week, month, current)
-    storage = _add_trend(storage, week, current) if days is None else _add_date(storage, days)
-    return Forecast(storage, surge, measure_daily_growth(week))
+def _may_have_weekly_steps(outlook: Outlook) -> bool:
+    """Whether the last week's loss would matter if the month shows that it recurs."""
+    has_date = outlook.growth and not _is_contradicted(outlook.growth, outlook)
+    return outlook.days_at_weekly_loss <= (STEP_NOTICE_DAYS if has_date else RELEVANT_LOSS_DAYS)
 
 
-def _find_earlier_date(week: History, month: History, current: Measurement) -> int | None:
-    """Return the days left by the storage's own usage or by its free space, whichever are fewer."""
-    by_usage = forecast_days_left(week, current.free)
-    if by_usage is not None and is_harmless_cycle(week, month, current):
-        by_usage = None
-    by_loss = forecast_days_from_loss(week, month, current)
-    return min((days for days in (by_usage, by_loss) if days is not None), default=None)
+def _is_contradicted(growth: Growth, outlook: Outlook) -> bool:
+    """Whether a date may be false comfort. One that is near enough for a finding always stands."""
+    days_at_loss = min(outlook.days_at_daily_loss, outlook.days_at_weekly_loss)
+    is_distant = growth.days > FORECAST_NOTICE_DAYS
+    return is_distant and days_at_loss <= min(growth.days / 2, RELEVANT_LOSS_DAYS)
 
 
-def _fetch_with_earliest_date(
-    reader: ClusterReader, forecast: Forecast, dated: list[Storage], storages: list[Storage]
+def _fetch_with_month(reader: ClusterReader, storage: Storage, week: History) -> Outlook:
+    return build_outlook(storage, week, fetch_history(reader, storage, "month"), reader.now)
+
+
+def _fetch_forecast(
+    reader: ClusterReader, outlook: Outlook, week: History, outlooks: list[Outlook]
 ) -> Forecast:
-    """Give a storage the earliest date of the `dated` storages that share its free space."""
-    storage = forecast.storage
-    earlier_dates = {
-        other.storage: other.full_in_days
-        for other in list_possible_sharers(storage, dated)
-        if other.full_in_days is not None and other.full_in_days < rank_by_date(storage)
-    }
-    if not (earlier_dates and _can_have_date(storage)):
-        return forecast
-    sharers = fetch_sharers(reader, storage, storages)
-    dates = [earlier_dates[s.storage] for s in sharers if s.storage in earlier_dates]
-    return forecast._replace(storage=_add_date(storage, min(dates))) if dates else forecast
+    """Judge a storage together with its sharers, and otherwise state its trend."""
+    storage = outlook.storage
+    if not _can_have_date(storage):
+        return Forecast(storage)
+    space = [outlook, *_fetch_relevant_sharers(reader, outlook, outlooks)]
+    growth = min((member.growth for member in space if member.growth), default=None)
+    if growth and not any(_is_contradicted(growth, member) for member in space):
+        return _build_dated_forecast(outlook, growth, space)
+    week = select_last_week(week, get_current_measurement(storage, reader.now))
+    if growth and week:  # a withheld date must not become other good news, such as "steady"
+        return Forecast(_add_trend(storage, "irregular", week))
+    storages = [other.storage for other in outlooks]
+    if storage.fullness >= TREND_MIN_USAGE_RATIO and _needs_forecast(storage, storages):
+        return Forecast(_add_trend(storage, classify_usage_trend(week), week))
+    return Forecast(storage)
 
 
-def _add_date(storage: Storage, days: int) -> Storage:
-    return replace(storage, full_in_days=days, usage_trend="growing", past_usage=None)
+def _fetch_relevant_sharers(
+    reader: ClusterReader, outlook: Outlook, outlooks: list[Outlook]
+) -> list[Outlook]:
+    """Return the outlooks of a storage's sharers, without a request if they can change nothing."""
+    storages = [other.storage for other in outlooks]
+    candidates = list_possible_sharers(outlook.storage, storages)
+    others = [other for other in outlooks if other.storage in candidates]
+    has_date = any(member.growth for member in [outlook, *others])
+    if not has_date or all(_is_duplicate(outlook, other) for other in others):
+        return []
+    sharers = fetch_sharers(reader, outlook.storage, storages)
+    return [other for other in others if other.storage in sharers]
 
 
-def _add_trend(storage: Storage, history: History, current: Measurement) -> Storage:
-    if storage.fullness < TREND_MIN_USAGE_RATIO:
-        return storage
-    week = select_last_week(history, current)
-    trend = classify_usage_trend(week)
+def _is_duplicate(first: Outlook, second: Outlook) -> bool:
+    """Whether two storages have the same usage and date, like two namespaces of a datastore."""
+    if not (first.growth and second.growth):
+        return False
+    return first.growth.days == second.growth.days and _has_same_usage(
+        first.storage, second.storage
+    )
+
+
+def _has_same_usage(first: Storage, second: Storage) -> bool:
+    return math.isclose(first.used or 0, second.used or 0, rel_tol=SAME_USAGE_RATIO)
+
+
+def _build_dated_forecast(outlook: Outlook, growth: Growth, space: list[Outlook]) -> Forecast:
+    storage = replace(outlook.storage, full_in_days=growth.days, usage_trend="growing")
+    min_pace = MIN_OWN_GROWTH_RATIO * growth.pace
+    growing = [member.storage for member in space if member.own_pace > min_pace]
+    if sharer := _choose_growing_sharer(outlook.storage, growing):
+        return Forecast(storage, outlook.surge, is_filled_by_others=True, growing_sharer=sharer)
+    has_hardly_grown = outlook.recent_pace is not None and outlook.recent_pace < min_pace
+    return Forecast(storage, outlook.surge, is_filled_by_others=has_hardly_grown and not growing)
+
+
+def _choose_growing_sharer(storage: Storage, growing: list[Storage]) -> str:
+    """Return the name of the storage whose growth explains a date, or "" for `storage` itself.
+
+    Several can show the same growth: a ZFS dataset's usage includes its children's, and the
+    namespaces of a backup datastore all have the datastore's.
+    """
+    if not growing:
+        return ""
+    smallest = min(growing, key=lambda member: member.used or 0)
+    return "" if storage in growing and _has_same_usage(storage, smallest) else smallest.storage
+
+
+def _add_trend(storage: Storage, trend: str, week: History) -> Storage:
     past_usage = summarize_past_usage(week) if trend == "irregular" else None
     return replace(storage, usage_trend=trend, past_usage=past_usage)

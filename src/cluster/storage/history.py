@@ -4,8 +4,8 @@ Proxmox does not say which disk a storage is on, so `_probe_disk_change` infers 
 size and the usage. Known limits:
 
 - A replacement disk looks like the old one if it has about the same size or usage, or if it holds
-  more data and is less than twice as large. Its history then includes the old disk, and for a few
-  hours of that week, the step between the two can look like steady growth.
+  more data and is less than twice as large. Its history then includes the old disk, and the step
+  between the two looks like a copy.
 - A directory or a share on ZFS seems to change its disk if its usage falls just when its size
   jumps. So does a volume that gets more data just when it is enlarged to twice its size.
 """

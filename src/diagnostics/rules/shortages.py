@@ -1,12 +1,14 @@
 """Find the spaces that are nearly full or filling up, for the rule in `storages`.
 
-A storage is judged once it is half full, or once its ZFS pool is half allocated. The storages that
+A storage is judged once it is half full, or once its ZFS pool or Ceph's OSDs are. The storages that
 share its space belong to the same shortage, however little they hold.
 """
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from ...cluster.ceph.ceph import fetch_ceph_status, parse_raw_fullness
+from ...cluster.ceph.storages import CEPH_TYPES, fetch_own_ceph_storages
 from ...cluster.disks.disks import fetch_zfs_pool_usages
 from ...cluster.storage.forecasts import (
     TREND_MIN_USAGE_RATIO,
@@ -26,7 +28,7 @@ from ...cluster.storage.shared_space import (
     shares_root_disk,
 )
 from ...cluster.storage.storages import has_run_out, holds_guest_disks, list_node_storages
-from ...models import Storage
+from ...models import ProxmoxError, Storage
 from ...transport.reader import ClusterReader
 from .base import Severity
 
@@ -68,16 +70,25 @@ def fetch_shortages(
 def _fetch_judged_storages(
     reader: ClusterReader, nodes: list[str], storages: list[Storage]
 ) -> list[Storage]:
-    judged = [
-        storage
-        for storage in storages
-        if storage.fullness >= TREND_MIN_USAGE_RATIO and not set(nodes).isdisjoint(storage.nodes)
-    ]
+    on_nodes = [storage for storage in storages if not set(nodes).isdisjoint(storage.nodes)]
+    judged = [storage for storage in on_nodes if storage.fullness >= TREND_MIN_USAGE_RATIO]
     prefetch_histories(reader, judged)  # the list of pools can take seconds
     for pool in fetch_zfs_pool_usages(reader, nodes):
         if pool.fullness >= TREND_MIN_USAGE_RATIO:
             judged += fetch_pool_members(reader, pool, storages)
-    return judged
+    return judged + _fetch_on_half_full_ceph(reader, [s for s in on_nodes if s not in judged])
+
+
+def _fetch_on_half_full_ceph(reader: ClusterReader, storages: list[Storage]) -> list[Storage]:
+    """Return the `storages` on the cluster's own Ceph, if its raw usage is at least half."""
+    on_ceph = [storage for storage in storages if storage.type in CEPH_TYPES and storage.total]
+    status = fetch_ceph_status(reader) if on_ceph else None
+    if not status or isinstance(status, ProxmoxError):  # `check_ceph` reports the error
+        return []
+    if parse_raw_fullness(status) < TREND_MIN_USAGE_RATIO:
+        return []
+    own = set(fetch_own_ceph_storages(reader, status).certain)
+    return [storage for storage in on_ceph if own.intersection(list_node_storages([storage]))]
 
 
 def _overlap(first: list[Storage], second: list[Storage]) -> bool:

@@ -22,7 +22,6 @@ from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zf
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
 from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
 from ...cluster.storage.forecasts import Forecast
-from ...cluster.storage.growth import Surge
 from ...cluster.storage.shared_space import (
     ROOT_DISK,
     ROOT_POOL,
@@ -39,6 +38,7 @@ from ...cluster.storage.storages import (
     holds_guest_disks,
     list_node_storages,
 )
+from ...cluster.storage.surges import Surge
 from ...cluster.storage.thin_pools import (
     THIN_POOLS,
     fetch_storages_on_thin_pool,
@@ -305,7 +305,9 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
         yield f"Storage {name} will be {format_days_left(days)}."
     if forecast.surge:
         yield _describe_surge(forecast.surge)
-    if forecast.is_filled_by_others and not shortage.has_date_of_sharer:
+    if forecast.growing_sharer:
+        yield f"Most of the growth is on storage {quote(forecast.growing_sharer)}."
+    elif forecast.is_filled_by_others and not shortage.has_date_of_sharer:
         yield (
             f"The usage of {name} itself has not grown enough to explain this forecast, so check "
             "what else uses the space."
@@ -314,7 +316,8 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
 
 def _choose_subject(shortage: Shortage) -> str:
     """Return the storage that the effects may call "it": none, if another was named in between."""
-    return "" if shortage.has_date_of_sharer else shortage.storages[0].storage
+    names_another = shortage.has_date_of_sharer or shortage.forecast.growing_sharer
+    return "" if names_another else shortage.storages[0].storage
 
 
 def _describe_surge(surge: Surge) -> str:

@@ -4,24 +4,31 @@ The states change the figures of the real hosts in tests/recordings. Sizes are i
 function such as `free_at` maps an age in seconds to a size.
 """
 
-from functools import cache
+from functools import partial
 from itertools import chain
 
 import pytest
 
 from tests.support.overrides import NODES, set_response, set_row, set_storage
-from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.periods import build_recorded_call, list_section
+from tests.support.shared_pools import (
+    allocate,
+    copy_once,
+    fill_rpool,
+    find_dates,
+    grow_nightly,
+    replay_pools,
+    set_clock,
+    share_space,
+)
 from tests.support.storage_series import (
     GIB,
-    NOW,
     STATE,
     STEPS,
     count_nights,
-    find_storage,
     list_space_problems,
     replay_host,
     set_history,
-    set_month,
 )
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import run_scenario
@@ -38,59 +45,7 @@ def step(request):
 
 @pytest.fixture
 def replay(monkeypatch):
-    def replay(*overrides, state="zfs/healthy", tool="list_infrastructure", **arguments):
-        tool = "list_machines" if arguments else tool
-        return replay_state(monkeypatch, state, -1, set_clock, *overrides, tool=tool, **arguments)
-
-    return replay
-
-
-def set_clock(recorded):
-    recorded["now"] = NOW
-
-
-def share_space(free_at, usages, step, node="pve"):
-    """Give storages the same free space. `usages` has the function `used_at` of each storage."""
-    free_at = cache(free_at)
-    overrides = []
-    for name, used_at in usages.items():
-
-        def figures_at(age, used_at=used_at):
-            return used_at(age) + free_at(age), used_at(age)
-
-        overrides += set_history(name, figures_at, step, node=node)
-        overrides.append(set_month(name, figures_at, step, node=node))
-    return overrides
-
-
-def allocate(pool, percent, size=4000):
-    return set_row(
-        "/nodes/pve/disks/zfs", "name", pool, size=size * GIB, alloc=size * percent * GIB // 100
-    )
-
-
-def guest_disks_at(age):
-    return 560 - 0.7 * age / DAY
-
-
-def fill_rpool(step, backups_at=lambda _: 170, media_at=lambda _: 0, free=200):
-    """Share rpool between "local", "local-zfs" and a dataset that is no storage."""
-
-    size = free + guest_disks_at(0) + backups_at(0) + media_at(0)
-
-    def free_at(age):
-        return size - guest_disks_at(age) - backups_at(age) - media_at(age)
-
-    usages = {"local": backups_at, "local-zfs": guest_disks_at}
-    return [allocate("rpool", 78), *share_space(free_at, usages, step)]
-
-
-def grow_nightly(by, to=0):
-    return lambda age: to - by * count_nights(age)
-
-
-def find_dates(answer, *names):
-    return {find_storage(answer, name)["full_in_days"] for name in names or ("local", "local-zfs")}
+    return partial(replay_pools, monkeypatch)
 
 
 @pytest.mark.parametrize("call", [{}, {"tool": "list_storage"}, {"name": "100"}], ids=str)
@@ -99,8 +54,8 @@ def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
     (problem,) = list_space_problems(answer)
     assert problem == (
         'NOTICE: Storage "local-zfs" on pve is 74% full and will be full in about 9 days at its '
-        'recent rate. It shares its free space with storage "local". The usage of "local-zfs" '
-        f"{OTHER_DATA}, so check what else uses the space. When its space runs out, backups "
+        'recent rate. It shares its free space with storage "local". Most of the growth is on '
+        'storage "local". When its space runs out, backups '
         'to storage "local" will fail, and containers, sparse disks and new snapshots will have no '
         f"room (reserved disks can still write). {ZFS_ADVICE}"
     )
@@ -192,24 +147,19 @@ def test_a_server_on_zfs_gets_a_date_from_its_free_space(monkeypatch, step, stor
     assert problem.endswith("Check on the storage's server what uses the space.")
 
 
-@pytest.mark.parametrize("days_since_weekend", range(7))
-def test_a_loss_with_a_weekends_pause_is_lasting(replay, step, days_since_weekend):
+@pytest.mark.parametrize(("days_since_weekend", "days"), list(enumerate([7, 7, 7, 4, 4, 4, 5])))
+def test_a_loss_with_a_weekends_pause_is_lasting(replay, step, days_since_weekend, days):
     def media_at(age):
         nights = range(count_nights(age))
         return -40 * sum((night - days_since_weekend) % 7 > 1 for night in nights)
 
     answer = replay(*fill_rpool(step, media_at=media_at), tool="list_storage")
-    assert find_dates(answer) in ({5}, {7})  # the six days have five or four such nights
+    assert find_dates(answer) == {days}  # after three nights in a row, their rate counts
 
 
 def test_a_loss_on_every_other_night_is_lasting(replay, step):
     state = fill_rpool(step, media_at=lambda age: -40 * (count_nights(age) // 2))
     assert find_dates(replay(*state, tool="list_storage")) == {9}
-
-
-def copy_once(size, hours, days_ago):
-    """Return `used_at` for a copy that took `hours`, and ended `days_ago`."""
-    return lambda age: -size * min(max((age - days_ago * DAY) / (hours * HOUR), 0), 1)
 
 
 def test_a_copy_does_not_bring_the_date_of_a_lasting_loss_forward(replay, step):
@@ -218,13 +168,13 @@ def test_a_copy_does_not_bring_the_date_of_a_lasting_loss_forward(replay, step):
     assert find_dates(replay(*state, tool="list_storage")) == {18}
 
 
-@pytest.mark.parametrize("hours", [0.01, 24, 44])
+@pytest.mark.parametrize("hours", [0.01, 24, 36])
 @pytest.mark.parametrize("days_ago", [0, 0.5, 2.1, 2.5, 3])
-def test_a_loss_that_took_under_two_days_gives_no_date(replay, step, hours, days_ago):
+def test_a_loss_that_took_up_to_36_hours_gives_no_date(replay, step, hours, days_ago):
     state = fill_rpool(step, media_at=copy_once(300, hours, days_ago))
     answer = replay(*state, tool="list_storage")
     assert not list_space_problems(answer)
-    assert find_dates(answer) == {285}  # from the growth of the guests' disks
+    assert find_dates(answer) == {None}
 
 
 def test_two_copies_give_no_date(replay, step):
@@ -249,9 +199,10 @@ def reach_a_new_peak(age):
     return expire(150, WEEK, 6.9 * DAY)(age) + (20 if age < 6.9 * DAY else 0)
 
 
-def test_a_weekly_cycle_of_the_free_space_leaves_the_date_from_the_usage(replay, step):
-    state = fill_rpool(step, media_at=reach_a_new_peak)
-    assert find_dates(replay(*state, tool="list_storage")) == {285}
+def test_a_weekly_cycle_of_the_free_space_has_no_finding_and_no_date(replay, step):
+    answer = replay(*fill_rpool(step, media_at=reach_a_new_peak), tool="list_storage")
+    assert not list_space_problems(answer)
+    assert find_dates(answer) == {None}
 
 
 def test_the_date_stands_without_the_month_that_shows_the_cycle(replay, step):
@@ -438,16 +389,15 @@ def test_a_distant_date_is_no_comfort_for_a_storage_that_is_98_percent_full(repl
     assert "will be full" not in problem
 
 
-@pytest.mark.parametrize("daily_drift", [0, 0.001])
-def test_a_storage_of_a_fixed_size_gets_no_date_from_its_free_space(monkeypatch, step, daily_drift):
+def test_a_new_disk_does_not_hide_the_nightly_growth_of_a_thin_pool(monkeypatch, step):
     nightly, new_disk = grow_nightly(1, 80), copy_once(40, 1, 1.5)
 
     def figures_at(age):
-        return 100 + daily_drift * age / DAY, nightly(age) + new_disk(age)
+        return 100, nightly(age) + new_disk(age)
 
     history = set_history("local-lvm", figures_at, step)
     answer = replay_host(monkeypatch, *history, tool="list_storage")
-    assert find_dates(answer, "local-lvm") == {None}
+    assert find_dates(answer, "local-lvm") == {20}
 
 
 def test_the_forecast_for_two_namespaces_of_a_fixed_size_needs_only_their_history(monkeypatch):

@@ -9,6 +9,7 @@ from tests.support.storage_series import (
     GIB,
     STATE,
     STEPS,
+    count_nights,
     find_storage,
     list_space_problems,
     replay_host,
@@ -159,12 +160,15 @@ def test_an_enlarged_storage_is_still_steady(list_storage):
 
 
 @pytest.mark.parametrize(
-    ("nightly_growth", "text"),
-    [(8, "usage was 95% a week ago and has ranged from 30% to 95% since"), (0, "usage is falling")],
+    ("nights", "text"),
+    [
+        (0, "usage is falling"),
+        (2, "usage was 95% a week ago and has ranged from 54% to 95% since"),
+        (5, "full in about 3 days"),
+    ],
 )
-def test_usage_is_falling_only_if_it_has_not_grown_since(list_storage, nightly_growth, text):
+def test_usage_is_falling_only_if_it_has_not_grown_since(list_storage, nights, text):
     def used_at(age):
-        later_nights = (age + 16 * HOUR) // DAY
-        return 95 if age > 5 * DAY else 70 - nightly_growth * later_nights
+        return 95 if age > 5 * DAY else 70 - 8 * min(count_nights(age), nights)
 
     assert text in find_row(list_storage(used_at))

@@ -1,0 +1,94 @@
+"""The test for recurring growth: the peak usage has risen in several periods in a row.
+
+Peaks ignore the time of day at which a job runs, and the space that it frees afterwards. A single
+copy raises the peak of one period, or of two if it crosses a boundary, so each scale needs three.
+"""
+
+from itertools import pairwise
+from statistics import fmean, median
+from typing import NamedTuple
+
+from ...text.times import DAY, HOUR, WEEK
+from .history import History
+
+MIN_RISE_RATIO = 0.2  # of the largest rise; the guests' slow growth does not repeat a copy
+MIN_STEP_RATIO = 0.25  # of a week's rise, in one day; a job on each weeknight adds a fifth
+
+
+class Scale(NamedTuple):
+    """The periods in which growth must have recurred.
+
+    Attributes:
+        period: In seconds.
+        periods: How many are judged, up to the last row.
+        min_latest_ratio: The last period's rise, as a fraction of the largest. Below it, the growth
+            has ended.
+        exceptions: How many periods may lack a rise. As many of the largest rises are passed over.
+        one_off_factor: A rise of more times the median includes a copy, and counts as the median.
+    """
+
+    period: int
+    periods: int
+    min_latest_ratio: float
+    exceptions: int = 0
+    one_off_factor: float = 2
+
+
+# A guest writes less at night. A copy must take about 15 hours to pass.
+HOURS = Scale(6 * HOUR, periods=4, min_latest_ratio=1 / 3)
+# A copy or a backfill must take about 40 hours to pass. Growth that doubles daily is no one-off.
+DAYS = Scale(DAY, periods=3, min_latest_ratio=1 / 2, one_off_factor=2.5)
+PAIRS_OF_DAYS = Scale(2 * DAY, periods=3, min_latest_ratio=1 / 2)
+# A job may pause at the weekend. The RRD timeframe "week" is half an hour short of a seventh day.
+MOST_DAYS = Scale(DAY, periods=6, min_latest_ratio=0, exceptions=2)
+WEEKS = Scale(WEEK, periods=3, min_latest_ratio=1 / 2)
+
+
+def measure_recurring_rate(history: History, scale: Scale) -> float:
+    """Return the growth in bytes per day without one-off rises, or 0 if it has not recurred."""
+    rises = _list_rises(history, scale.period, scale.periods)
+    if not _has_recurred(rises, scale):
+        return 0
+    usual = median(rises)
+    rises = [usual if rise > scale.one_off_factor * usual else rise for rise in rises]
+    return fmean(rises) * DAY / scale.period
+
+
+def measure_rate_of_weekly_steps(month: History) -> float:
+    """Return the growth in bytes per day if it has come in steps in each week, or else 0.
+
+    Daily growth is left to the shorter scales, which see its end within three days.
+    """
+    rises = _list_rises(month, WEEKS.period, WEEKS.periods)
+    if not _has_recurred(rises, WEEKS):
+        return 0
+    has_steps = max(_list_rises(month, DAY, periods=7)) > MIN_STEP_RATIO * max(rises)
+    return median(rises) * DAY / WEEK if has_steps else 0
+
+
+def _has_recurred(rises: list[float], scale: Scale) -> bool:
+    if not rises:
+        return False
+    largest = sorted(rises, reverse=True)[scale.exceptions]
+    pauses = sum(rise <= MIN_RISE_RATIO * largest for rise in rises)
+    return pauses <= scale.exceptions and rises[-1] >= scale.min_latest_ratio * largest
+
+
+def _list_rises(history: History, period: int, periods: int) -> list[float]:
+    return [after - before for before, after in pairwise(list_peaks(history, period, periods))]
+
+
+def list_peaks(history: History, period: int, periods: int) -> list[float]:
+    """Return the peak usage of the period before the last `periods`, and up to the end of each.
+
+    Returns [] if the history begins later. A period without rows has the peak of the one before.
+    """
+    if not history:
+        return []
+    start = history[-1].time - periods * period
+    earlier = [row for row in history if row.time <= start]
+    if not earlier:
+        return []
+    rows = [row for row in history if row.time > earlier[-1].time - period]
+    ends = (start + number * period for number in range(periods + 1))
+    return [max(row.used for row in rows if row.time <= end) for end in ends]
