@@ -1,14 +1,15 @@
 """The guests of a backup job, and which of their volumes it includes."""
 
 from collections.abc import Iterator
-from typing import TypedDict
+from typing import NamedTuple, TypedDict
 
-from ...models import Machine
+from ...models import KINDS, Machine
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from ..guests.config import is_bind_mount
 from .backups import fetch_enabled_jobs, job_includes_machine
 
 
@@ -23,6 +24,15 @@ class VolumeTree(TypedDict, total=False):
     type: str  # "unknown" for a guest that no longer exists
     included: Flag
     children: list["VolumeTree"]
+
+
+class ExcludedVolume(NamedTuple):
+    """A volume or a bind mount that a job leaves out."""
+
+    vm_id: int
+    guest: str  # Example: VM 101 (files)
+    option: str  # Example: scsi1
+    host_path: str  # of a bind mount, not sanitised; otherwise empty
 
 
 def build_included_volumes_endpoint(job_id: str) -> Endpoint[VolumeTree]:
@@ -60,10 +70,18 @@ def _has_omissions(tree: VolumeTree | None) -> bool:
     )
 
 
-def parse_excluded_volumes(guest: VolumeTree) -> Iterator[str]:
-    """Yield the name of each guest volume that is excluded from backups. Example: scsi1."""
+def parse_excluded_volumes(guest: VolumeTree) -> Iterator[ExcludedVolume]:
+    vm_id = parse_int(guest.get("id")) or 0
     for volume in parse_rows(guest.get("children")):
         option = sanitize(volume.get("id")).partition(":")[2]
         # An EFI disk is excluded only if the VM has no UEFI firmware that would use it.
         if not parse_bool(volume.get("included")) and not option.startswith("efidisk"):
-            yield option
+            source = str(volume.get("name"))
+            host_path = (source.rstrip("/") or "/") if is_bind_mount(option, source) else ""
+            yield ExcludedVolume(vm_id, _format_guest(guest), option, host_path)
+
+
+def _format_guest(guest: VolumeTree) -> str:
+    kind = KINDS.get(guest.get("type", ""))
+    noun = kind.noun if kind else "machine"
+    return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"

@@ -312,15 +312,20 @@ def _parse_device(resource: _Resource) -> Device | None:
     return Device(kind, name, serial=resource.properties.get("serial", ""))
 
 
+def is_bind_mount(option: str, source: str) -> bool:
+    """Whether an option mounts a host path (`classify_mountpoint` in pve-container)."""
+    is_directory = source.startswith("/") and not source.startswith("/dev/")
+    return is_directory and bool(re.fullmatch(r"mp\d+", option))
+
+
 def _parse_bind_mounts(config: Row, lxc_mounts: list[Device]) -> list[BindMount]:
     """Return a container's mounts of a host path, even those marked as shared."""
     mounts = []
     for option in sorted(config):
-        if re.fullmatch(r"mp\d+", option):
-            properties = _parse_properties(config[option])
-            source = properties.get("") or properties.get("volume", "")
-            if source.startswith("/") and not source.startswith("/dev/"):
-                mounts.append(BindMount(option, source))
+        properties = _parse_properties(config[option])
+        source = properties.get("") or properties.get("volume", "")
+        if is_bind_mount(option, source):
+            mounts.append(BindMount(option, source))
     directories = (mount for mount in lxc_mounts if mount.kind is DeviceKind.DIRECTORY)
     return mounts + [BindMount(LXC_MOUNT_OPTION, directory.name) for directory in directories]
 
@@ -418,6 +423,11 @@ def _parse_volume_size(properties: Properties) -> int | None:
 def parse_disk_size(config: Row, option: str) -> int | None:
     """Return the configured size of a volume or a passed-through disk, such as scsi1, in bytes."""
     return _parse_volume_size(_parse_properties(config.get(option, "")))
+
+
+def parse_mount_path(config: Row, option: str) -> str:
+    """Return the path of a mount point, such as mp0, in its container, or "" for a VM's disk."""
+    return _parse_properties(config.get(option, "")).get("mp", "")
 
 
 def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:

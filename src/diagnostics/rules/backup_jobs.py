@@ -1,33 +1,24 @@
 """Report backup jobs that cannot run, and the disks that they exclude."""
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from ...cluster.backups.backups import BackupJob
 from ...cluster.backups.included_volumes import (
-    VolumeTree,
+    ExcludedVolume,
     build_included_volumes_endpoint,
     parse_excluded_volumes,
 )
-from ...cluster.guests.config import fetch_optional_configs, parse_disk_size
 from ...cluster.storage.storages import fetch_disabled_storage_names
-from ...models import KINDS, Machine, ProxmoxError
-from ...text.formatting import MAX_NAMES, format_bytes, inflect, join_truncated
-from ...text.sanitize import quote, sanitize
+from ...models import Machine, ProxmoxError
+from ...text.formatting import inflect, join_truncated
+from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import parse_int, parse_rows
+from ..explanations.backup_exclusions import explain_exclusions
 from .backup_coverage import check_backup_coverage
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
-
-
-class ExcludedVolume(NamedTuple):
-    """A volume that a job leaves out. Example: 101, "VM 101 (files)", "scsi1"."""
-
-    vm_id: int
-    guest: str
-    option: str
 
 
 def check_backup_jobs(
@@ -83,7 +74,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     """
     reader = context.reader
     endpoints = {job.name: build_included_volumes_endpoint(job.id) for job in jobs}
-    excluded = []
+    excluded: list[ExcludedVolume] = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
             if "does not exist" in tree.detail:
@@ -105,28 +96,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
                     "Remove the machine from the job in Datacenter > Backup."
                 )
                 yield Finding(Severity.NOTICE, text)
-            for volume in parse_excluded_volumes(guest):
-                excluded.append(ExcludedVolume(vm_id, _format_guest(guest), volume))
+            excluded += parse_excluded_volumes(guest)
     if excluded:
-        # Several jobs may exclude the same volume.
-        labels = _explain_excluded_volumes(context, list(dict.fromkeys(excluded)))
-        yield Finding(Severity.NOTICE, f"Backups exclude {join_truncated(labels)}.")
-
-
-def _explain_excluded_volumes(context: RuleContext, volumes: list[ExcludedVolume]) -> list[str]:
-    """Label each volume. Those that the notice names get their size, if it can be read."""
-    named_ids = {volume.vm_id for volume in volumes[:MAX_NAMES]}
-    named = (m for m in context.fetch_machines() if m.vm_id in named_ids and m.status != "unknown")
-    configs = fetch_optional_configs(context.reader, named)
-    labels = []
-    for vm_id, guest, option in volumes:
-        size = parse_disk_size(configs.get(vm_id, {}), option)
-        disk = f"{option} ({format_bytes(size)})" if size else option
-        labels.append(f"{disk} of {guest}")
-    return labels
-
-
-def _format_guest(guest: VolumeTree) -> str:
-    kind = KINDS.get(guest.get("type", ""))
-    noun = kind.noun if kind else "machine"
-    return f"{noun} {sanitize(guest.get('id'), 20)} ({sanitize(guest.get('name'), 40)})"
+        unique = list(dict.fromkeys(excluded))  # several jobs may exclude the same volume
+        yield Finding(Severity.NOTICE, explain_exclusions(reader, unique, context.fetch_machines()))

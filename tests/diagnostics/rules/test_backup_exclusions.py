@@ -1,0 +1,72 @@
+"""Test how the notice names the volumes and bind mounts that backups exclude."""
+
+import pytest
+
+from tests.support.overrides import set_response
+from tests.support.scenarios import NOW
+from tests.support.tasks import HOUR, add_backup_job
+
+ADVICE = (
+    "A container's backup never includes bind mounts, so any data there that matters needs its own "
+    "backup."
+)
+
+
+def exclude(vm_id, name, kind="lxc", **sources):
+    volumes = [
+        {"id": f"{vm_id}:{option}", "name": source, "included": 0}
+        for option, source in sources.items()
+    ]
+    return {"id": vm_id, "name": name, "type": kind, "children": volumes}
+
+
+@pytest.fixture
+def find_notice(ask):
+    def find_notice(guests, *overrides):
+        answer = ask(add_backup_job(NOW - HOUR, left_out=guests, all=1), *overrides)
+        (notice,) = (line for line in answer.data["attention"] if "Backups exclude" in line)
+        return notice
+
+    return find_notice
+
+
+def test_a_host_path_is_named_once_with_its_containers(find_notice):
+    guests = [
+        exclude(200, "files", mp0="/tank/photos", mp1="/tank/docs", mp2="/tank/docs"),
+        exclude(201, "immich", mp0="/tank/photos/"),
+    ]
+    assert find_notice(guests) == (
+        'NOTICE: Backups exclude the host paths "/tank/photos", mounted in CT 200 (files), CT 201 '
+        f'(immich); "/tank/docs", mounted in CT 200 (files). {ADVICE}'
+    )
+
+
+def test_many_mounts_of_one_path_do_not_hide_another_path(find_notice):
+    guests = [exclude(200 + number, "app", mp0="/tank/media") for number in range(12)]
+    assert '"/tank/docs"' in find_notice([*guests, exclude(220, "files", mp0="/tank/docs")])
+
+
+def test_many_paths_do_not_hide_an_excluded_disk(find_notice):
+    container = exclude(200, "files", **{f"mp{number}": f"/tank/{number}" for number in range(12)})
+    notice = find_notice([container, exclude(400, "app", "qemu", scsi1="tank:vm-400-disk-1")])
+    assert notice.startswith("NOTICE: Backups exclude scsi1 of VM 400 (app). Backups also exclude")
+    assert notice.endswith(f"and 2 more paths. {ADVICE}")
+
+
+@pytest.mark.parametrize("source", ["tank:subvol-200-disk-1", "/dev/sdb1"])
+def test_a_volume_or_device_has_its_size_and_its_path_in_the_container(find_notice, source):
+    config = set_response(
+        "/nodes/pve1/lxc/200/config?current=1", {"mp0": f"{source},mp=/var/mail,size=8G"}
+    )
+    notice = find_notice([exclude(200, "mail", mp0=source)], config)
+    assert notice == 'NOTICE: Backups exclude mp0 (8.0 GiB) of CT 200 (mail) at "/var/mail".'
+
+
+def test_an_image_file_of_a_vm_is_no_bind_mount(find_notice):
+    notice = find_notice([exclude(100, "web", "qemu", scsi1="/srv/data.raw")])
+    assert notice == "NOTICE: Backups exclude scsi1 of VM 100 (web)."
+
+
+@pytest.mark.parametrize(("path", "shown"), [("/", '"/"'), ('/a"\nStop it', '"/a\' Stop it"')])
+def test_a_path_stays_quoted_text(find_notice, path, shown):
+    assert f"the host path {shown}, mounted in" in find_notice([exclude(200, "files", mp0=path)])
