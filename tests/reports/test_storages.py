@@ -10,7 +10,7 @@ from src.diagnostics.explanations.storages import fetch_storage_problems
 from src.transport.endpoints import RESOURCES
 from src.transport.reader import ClusterReader
 from tests.support.cluster import Cluster, build_stub_reader
-from tests.support.disks import ONE_DISK, set_smart_attributes
+from tests.support.disks import ONE_DISK, build_ssd_row, set_disk_list, set_smart_attributes
 from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import Override, set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
@@ -124,13 +124,13 @@ def test_the_fullest_storage_comes_first(monkeypatch: Patch) -> None:
     ],
     ids=["pending sectors", "Intel", "healthy", "smartctl fails", "unreadable"],
 )
-def test_a_disk_that_passes_smart_shows_its_serial_number_only_if_it_has_bad_sectors(
+def test_a_disk_that_passes_smart_has_its_serial_number_and_any_bad_sectors(
     monkeypatch: Patch, overrides: list[Override], problems: list[str] | None
 ) -> None:
     result, _ = run_scenario(healthy_scenario("", TOOL, ONE_DISK, *overrides), monkeypatch)
     (disk,) = (disk for disk in result.data["disks"] if disk["serial"] == "SSD1")
     assert (disk["health"], disk["smart_problems"]) == ("PASSED", problems)
-    assert ("serial SSD1" in result.text) == bool(problems)
+    assert "serial SSD1" in result.text
 
 
 def test_many_problems_are_all_shown_and_do_not_displace_the_storages(monkeypatch: Patch) -> None:
@@ -173,3 +173,10 @@ def test_a_storage_whose_server_is_down_is_inactive_on_each_node() -> None:
         resource_row["status"] = "available"
     assert fetch_storage_problems(reader, set(expected), NODE_STORAGE) == expected
     assert fetch_storage_problems(reader, set(), NODE_STORAGE) == {}
+
+
+def test_the_row_of_a_healthy_disk_has_its_serial_number_if_that_is_known(ask):
+    disks = set_disk_list(build_ssd_row("/dev/sda", "SSD1"), build_ssd_row("/dev/sdb", "unknown"))
+    text = ask(disks, tool="list_storage").text
+    assert "/dev/sda on pve1: ssd, serial SSD1, 1.0 TiB, SMART PASSED" in text
+    assert "/dev/sdb on pve1: ssd, 1.0 TiB, SMART PASSED" in text

@@ -3,7 +3,6 @@
 from collections import defaultdict
 from dataclasses import replace
 
-from ...cluster.disks.disks import is_failing
 from ...cluster.tasks.task import ROOT_USER
 from ...diagnostics.explanations.load import format_node_cpu
 from ...diagnostics.explanations.storages import format_days_left, format_usage_trend
@@ -305,7 +304,7 @@ def format_disk(disk: Disk) -> str:
     return f"- {disk.device} on {disk.node}: " + join_present(
         disk.type != "unknown" and disk.type,
         disk.model,
-        disk.serial and (is_failing(disk) or disk.smart_problems) and f"serial {disk.serial}",
+        disk.serial and f"serial {disk.serial}",
         disk.size and format_bytes(disk.size),
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",
