@@ -14,6 +14,7 @@ from ...cluster.guests.starts import (
     list_starts_of_process,
 )
 from ...cluster.history.lifetimes import get_lifetime, list_lifetimes, may_be_former_machine
+from ...cluster.history.migrations import count_failed_migrations
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
@@ -30,6 +31,7 @@ from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
 from ...transport.reader import ClusterReader
+from ..explanations.failed_migrations import describe_repeated_failures, explain_migration_targets
 from ..explanations.lost_disks import explain_lost_disks
 from ..explanations.start_failures import (
     UNCONFIRMED_BOOT,
@@ -40,6 +42,7 @@ from .base import Finding, MachinesById, Rule, RuleContext, Severity, Topic
 MAX_START_DURATION = HOUR  # resuming a hibernated VM, or a bulk start with delays, takes minutes
 MIN_RECURRING_FAILURES = 10  # in one day
 MIN_FAILURE_STREAKS = 3  # with successes between them
+MIN_PERSISTENT_FAILURES = 3  # of a migration, in a row; the next attempt will probably fail too
 
 
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
@@ -119,7 +122,16 @@ def _list_failures(history: TaskHistory, vm_id: int | None, machines: MachinesBy
     tasks = list_lifetimes(history, vm_id)[-1].current_tasks if vm_id else history.list_tasks(None)
     # A new clone is another machine, so it resolves nothing until it has worked.
     tasks = [task for task in tasks if not (task.is_running and task.operation is Operation.CLONE)]
-    return find_unresolved_failures(tasks, machines.get(vm_id))
+    machine = machines.get(vm_id)
+    if machine and count_failed_migrations(history, machine).number >= MIN_PERSISTENT_FAILURES:
+        tasks = [task for task in tasks if not _is_pending_migration(task)]
+    return find_unresolved_failures(tasks, machine)
+
+
+def _is_pending_migration(task: Task) -> bool:
+    """Whether a task is a running migration, or only the request for one that HA has accepted."""
+    is_accepted_request = task.type == "hamigrate" and task.succeeded
+    return is_accepted_request or (task.operation is Operation.MIGRATE and task.is_running)
 
 
 def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesById) -> bool:
@@ -152,13 +164,18 @@ def _explain_failure(
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
     when = reader.fetch_time_formatter().format_when(*(task.end_time for task in tasks))
-    sentences = [f"{subject} failed on {nodes} {when}: {quote(reason)}."]
-    if last.operation is Operation.RESTORE:
-        restored = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
-        sentences.append(explain_lost_disks(history, restored))
+    is_migration = last.operation is Operation.MIGRATE
+    # A migration's error can be about either node, and does not say which.
+    targets = explain_migration_targets(reader, tasks) if is_migration else ""
+    failure = f"from {nodes} to {targets} failed" if targets else f"failed on {nodes}"
+    sentences = [f"{subject} {failure} {when}: {quote(reason)}."]
+    affected = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
+    if is_migration:
+        sentences += describe_repeated_failures(history, affected)
+    elif last.operation is Operation.RESTORE:
+        sentences.append(explain_lost_disks(history, affected))
     elif last.operation is Operation.CLONE:
-        sources = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
-        sentences += (_describe_failed_clones(history, source) for source in sources)
+        sentences += (_describe_failed_clones(history, source) for source in affected)
     elif last.type in TYPES_LEAVING_MACHINE_RUNNING and last.vm_id in machines:
         ordered = sorted(tasks, key=lambda task: task is last)
         failed = [machines[task.vm_id] for task in ordered if task.vm_id in machines]

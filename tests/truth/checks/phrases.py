@@ -91,7 +91,7 @@ GUEST = re.compile(r"\b(?P<noun>VM|CT|machine) (?P<id>\d{3})(?: \((?P<name>[a-z]
 UNNAMED_GUESTS = re.compile(r"\d+ machines")
 NODE = re.compile(r"pve\d")
 PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
-PLACE_OF_FAILURE = re.compile(rf"failed on {_NODES}")
+PLACE_OF_FAILURE = re.compile(rf"(?:failed on|from(?= .* to pve.* failed)) {_NODES}")
 DESTINATION = re.compile(rf"\bto {_NODES}")
 USER = re.compile(r"\w+@p(?:am|ve)(?:!\w+)?")
 ACTORS = re.compile(rf"(?:HA or )?{USER.pattern}")
