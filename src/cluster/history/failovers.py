@@ -6,6 +6,13 @@ only the time of HA's start links it to the loss.
 
 At a node's shutdown, HA by default stops its machines, fences the node, and starts them elsewhere.
 It does not sync their replicas first (`shutdown_request` in pve-ha-manager).
+
+Known limits:
+
+- A start is linked to a node's loss only one to ten minutes after it, and only while that node is
+  offline. If two nodes were lost at once, the machine's previous start is needed.
+- Any unexplained start in those minutes passes for a recovery: a restart in place whose previous
+  start is no longer listed, or a request through `ha-manager` or the HA panel, which leave no task.
 """
 
 from ...models import Machine
@@ -20,6 +27,7 @@ from .lifetimes import (
     MAX_HA_DELAY,
     MIGRATION_TYPES,
     START_TYPES,
+    Lifetime,
     existed_at,
     get_lifetime,
 )
@@ -34,15 +42,49 @@ TYPES_EXPLAINING_START = (
 )
 
 
-def find_node_left_after_stop(
+def fetch_node_left_after_stop(
     history: TaskHistory, machine: Machine, previous: Run, run: Run
 ) -> str:
-    """Return the node on which a machine was stopped just before HA took it over, or ""."""
+    """Return the node on which a machine was stopped before HA took it over, or ""."""
     start = _get_start_by_root(run)
     if not start or previous.ending is not Ending.BY_TASK:
         return ""
-    has_moved = has_moved_without_migration(get_lifetime(history, machine), previous, start)
-    return previous.node if has_moved else ""
+    lifetime = get_lifetime(history, machine)
+    if has_moved_without_migration(lifetime, previous, start):
+        return previous.node
+    return previous.node if _probe_late_takeover(history, lifetime, previous, start) else ""
+
+
+def _probe_late_takeover(
+    history: TaskHistory, lifetime: Lifetime, previous: Run, start: Task
+) -> bool:
+    """Whether a node shut down with a machine, and was not back in time to keep it.
+
+    If the whole cluster was shut down, HA fences the missing node only once there is quorum again.
+    """
+    was_moved_by_task = any(
+        task.type in (*MIGRATION_TYPES, *ARRIVAL_TYPES)
+        and task.overlaps(previous.end, start.start_time)
+        for task in lifetime.tasks
+    )
+    if previous.node == start.node or was_moved_by_task:
+        return False
+    boot = fetch_next_boot(history, previous.node, previous.end)
+    # HA stops its machines after the stopall task has ended, so the two need not overlap.
+    if not (boot and boot.shutdown and boot.shutdown.start_time <= previous.end):
+        return False
+    if boot.time < start.start_time - MAX_HA_DELAY:  # the node had time to sync the replica
+        return False
+    # If the cluster kept running, the machine may have come by way of a node whose tasks are gone.
+    return history.complete_since <= previous.end or _probe_boot_before(
+        history, start, previous.end
+    )
+
+
+def _probe_boot_before(history: TaskHistory, start: Task, since: float) -> bool:
+    """Whether the node of a start has booted between `since` and that start."""
+    boot = fetch_next_boot(history, start.node, since)
+    return bool(boot and boot.time <= start.start_time)
 
 
 def fetch_node_lost_before(
@@ -56,8 +98,7 @@ def fetch_node_lost_before(
     if len(losses) != 1:  # of two nodes, either may have had the machine
         return ""
     ((node, loss_time),) = losses.items()
-    boot = fetch_next_boot(history, start.node, loss_time)
-    if boot and boot.time <= start.start_time:  # as after a power cut
+    if _probe_boot_before(history, start, loss_time):  # as after a power cut
         return ""
     if _is_explained_by_task(history, machine, start):
         return ""

@@ -15,7 +15,7 @@ from ..tasks.log_details import LOG_HEAD_LINES, parse_log_details
 from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_lists import TaskHistory
-from .failovers import fetch_node_lost_before, find_node_left_after_stop
+from .failovers import fetch_node_left_after_stop, fetch_node_lost_before
 from .runs import fetch_runs
 
 MAX_CHECKED_STARTS = 4  # per machine, besides the oldest, whose log stands for those between
@@ -60,7 +60,7 @@ def fetch_starts_after_shutdowns(
             HaStart(machine, run.start_task, node)
             for previous, run in pairwise(fetch_runs(history, machine))
             if run.start_task and run.start_task.overlaps(since, math.inf)
-            if (node := find_node_left_after_stop(history, machine, previous, run))
+            if (node := fetch_node_left_after_stop(history, machine, previous, run))
         ]
         for machine in machines
         if machine.managed
