@@ -57,6 +57,11 @@ def replay_state(
     return run_scenario(build_recorded_call(state, *args, **options), patch, expect)[0]
 
 
+def choose_default_tool(arguments: Row) -> str:
+    """Return the tool for a test that names none."""
+    return "list_machines" if arguments else "list_infrastructure"
+
+
 def replay_everyday(patch: Patch, state: str, *args: Any, **options: Any) -> Answer:
     return replay_state(patch, f"everyday/{state}", *args, **options)
 

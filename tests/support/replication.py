@@ -1,11 +1,11 @@
 """Calls and overrides for the real cluster in tests/recordings/replication."""
 
-from tests.support.periods import list_section, replay_state
+from tests.support.periods import choose_default_tool, list_section, replay_state
 
 
-def replay_replication(patch, state, *overrides, tool="list_infrastructure", **arguments):
-    """Make a call in a recorded state. With arguments, the tool is list_machines."""
-    tool = "list_machines" if arguments else tool
+def replay_replication(patch, state, *overrides, tool="", **arguments):
+    """Make a call in a recorded state."""
+    tool = tool or choose_default_tool(arguments)
     return replay_state(patch, f"replication/{state}", -1, *overrides, tool=tool, **arguments)
 
 

@@ -6,7 +6,7 @@ Sizes are in GiB, and a function such as `free_at` maps an age in seconds to a s
 from functools import cache
 
 from tests.support.overrides import set_row
-from tests.support.periods import replay_state
+from tests.support.periods import choose_default_tool, replay_state
 from tests.support.storage_series import (
     GIB,
     NOW,
@@ -18,8 +18,8 @@ from tests.support.storage_series import (
 from tests.support.tasks import DAY, HOUR
 
 
-def replay_pools(patch, *overrides, state="zfs/healthy", tool="list_infrastructure", **arguments):
-    tool = "list_machines" if arguments else tool
+def replay_pools(patch, *overrides, state="zfs/healthy", tool="", **arguments):
+    tool = tool or choose_default_tool(arguments)
     return replay_state(patch, state, -1, set_clock, *overrides, tool=tool, **arguments)
 
 

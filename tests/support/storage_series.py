@@ -1,7 +1,12 @@
 """Synthetic RRD data for the storages of the real host in tests/recordings/default-host."""
 
 from tests.support.overrides import set_response, set_storage
-from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.periods import (
+    build_recorded_call,
+    choose_default_tool,
+    list_section,
+    replay_state,
+)
 from tests.support.tasks import DAY, HOUR
 
 GIB = 1 << 30
@@ -12,8 +17,8 @@ STEPS = [HOUR // 2, 3 * HOUR]  # of the week's rows in Proxmox VE 9 and 8
 MONTH_STEP_BY_STEP = {HOUR // 2: HOUR // 2, 3 * HOUR: 12 * HOUR}
 
 
-def replay_host(patch, *overrides, tool="list_infrastructure", **arguments):
-    tool = "list_machines" if arguments else tool
+def replay_host(patch, *overrides, tool="", **arguments):
+    tool = tool or choose_default_tool(arguments)
     return replay_state(patch, STATE, -1, *overrides, tool=tool, **arguments)
 
 

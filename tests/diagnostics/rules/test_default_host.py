@@ -18,7 +18,12 @@ from tests.support.overrides import (
     set_storage,
     set_vm_disks,
 )
-from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.periods import (
+    build_recorded_call,
+    choose_default_tool,
+    list_section,
+    replay_state,
+)
 
 MIB = 1 << 20
 GIB = 1 << 30
@@ -35,8 +40,8 @@ OTHER_SUBJECTS = re.compile(r"\w+: (VM|CT|Backup|\d+ machine|The 15-minute|Start
 
 @pytest.fixture
 def replay(monkeypatch):
-    def replay(state, *overrides, tool="list_infrastructure", **arguments):
-        tool = "list_machines" if arguments else tool
+    def replay(state, *overrides, tool="", **arguments):
+        tool = tool or choose_default_tool(arguments)
         state = f"default-host/{state}"
         return replay_state(monkeypatch, state, 4, *overrides, tool=tool, **arguments)
 
