@@ -2,7 +2,8 @@
 
 Two endpoints about backups read the guests' configurations from the cluster file system, on any
 node (API2/Backup.pm and API2/Cluster/BackupInfo.pm). Each request occupies one of pvedaemon's three
-workers, so they are sent one at a time. A failure leaves names unknown, and is no gap.
+workers, so they are sent one at a time. A failure leaves names unknown, and is no gap. So
+does a token that cannot see the pool by which a job selects a guest.
 """
 
 from dataclasses import replace
