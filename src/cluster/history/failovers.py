@@ -16,7 +16,7 @@ Known limits:
 """
 
 from ...models import Machine
-from ...text.times import MINUTE
+from ...text.times import HOUR, MINUTE
 from ...transport.endpoints import HA_STATUS
 from ...transport.reader import ClusterReader
 from ..tasks.task import Task
@@ -34,6 +34,7 @@ from .lifetimes import (
 from .runs import Ending, Run, has_moved_without_migration
 
 MIN_RECOVERY_DELAY = MINUTE  # HA waits this long before it fences a node
+MAX_QUORUM_DELAY = HOUR  # from a node's boot after an outage until enough nodes are back
 TYPES_EXPLAINING_START = (
     *("hastart", "hamigrate"),
     *ARRIVAL_TYPES,
@@ -76,9 +77,8 @@ def _probe_late_takeover(
     if boot.time < start.start_time - MAX_HA_DELAY:  # the node had time to sync the replica
         return False
     # If the cluster kept running, the machine may have come by way of a node whose tasks are gone.
-    return history.complete_since <= previous.end or _probe_boot_before(
-        history, start, previous.end
-    )
+    since = max(previous.end, start.start_time - MAX_QUORUM_DELAY)
+    return history.complete_since <= previous.end or _probe_boot_before(history, start, since)
 
 
 def _probe_boot_before(history: TaskHistory, start: Task, since: float) -> bool:

@@ -25,7 +25,7 @@ from .lifetimes import (
     START_TYPES,
     get_lifetime,
 )
-from .runs import LATE_MIGRATION_FAILURE
+from .migrations import LATE_MIGRATION_FAILURE
 
 TYPES_ENDING_COPY = (*START_TYPES, *LIFECYCLE_TYPES, *INCOMING_MIGRATION_TYPES)
 ABORTED_MIGRATION = "migration aborted"  # the machine has not moved, as when a lock prevents it

@@ -28,11 +28,11 @@ from .lifetimes import (
     Lifetime,
     get_lifetime,
 )
+from .migrations import find_start_on_target, has_failed_to_move
 
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
 MAX_RESTART_DELAY = 15  # the reboot task of a VM only shuts it down; a start task follows
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
-LATE_MIGRATION_FAILURE = "migration problems"  # a migration with this status may have worked
 
 
 class Ending(Enum):
@@ -335,17 +335,9 @@ class _RunTracker:
         )
 
     def _follow_migration(self, task: Task) -> None:
-        steps = {
-            step.type: step
-            for step, migration in self._lifetime.migration_by_step.items()
-            if migration == task
-        }
-        arrival = steps.get("qmstart") or steps.get("vzstart")
-        # If a live migration fails, the VM's copy on the target node is stopped again.
-        if task.failed and (
-            task.status != LATE_MIGRATION_FAILURE or "qmstop" in steps or not arrival
-        ):
+        if has_failed_to_move(self._lifetime, task):
             return
+        arrival = find_start_on_target(self._lifetime, task)
         if arrival and arrival.succeeded:
             self._confirm_running(task)
             self._end_run(task.end_time, Ending.MIGRATED, task)

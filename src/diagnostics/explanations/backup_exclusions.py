@@ -43,7 +43,7 @@ def _format_volume(volume: ExcludedVolume, config: Row) -> str:
     size = parse_disk_size(config, volume.option)
     disk = f"{volume.option} ({format_bytes(size)})" if size else volume.option
     path = parse_mount_path(config, volume.option)
-    location = f" at {quote(sanitize(path))}" if path else ""
+    location = f" at {_quote_path(path)}" if path else ""
     return f"{disk} of {volume.guest}{location}"
 
 
@@ -52,8 +52,17 @@ def _format_bind_mounts(mounts: list[ExcludedVolume]) -> str:
     labels = []
     for path, group in group_by(mounts, lambda mount: mount.host_path).items():
         containers = join_truncated(dict.fromkeys(mount.guest for mount in group))
-        labels.append(f"{quote(sanitize(path))}, mounted in {containers}")
+        labels.append(f"{_quote_path(path)}, mounted in {containers}")
     paths = join_truncated(labels, "; ")
     if len(labels) > MAX_NAMES:  # "and 2 more" alone would seem to count containers
         paths += inflect(labels[MAX_NAMES:], " path", " paths")
     return f"the host {inflect(labels, 'path', 'paths')} {paths}"
+
+
+def _quote_path(path: str) -> str:
+    """Proxmox reads a path as bytes, so the API returns each byte of UTF-8 as one character."""
+    try:
+        text = path.encode("latin-1").decode("utf-8")
+    except UnicodeError:  # it is not encoded twice
+        text = path
+    return quote(sanitize(text))

@@ -171,7 +171,7 @@ def _explain_failure(
     sentences = [f"{subject} {failure} {when}: {quote(reason)}."]
     affected = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
     if is_migration:
-        sentences += describe_repeated_failures(history, affected)
+        sentences.append(describe_repeated_failures(history, affected))
     elif last.operation is Operation.RESTORE:
         sentences.append(explain_lost_disks(history, affected))
     elif last.operation is Operation.CLONE:

@@ -1,6 +1,6 @@
 """Test the warning on lost writes if a node returns late after the whole cluster was shut down.
 
-HA stops the replicated VM 400 on pve2, and starts it on pve3 an hour later.
+HA stops the replicated VM 400 on pve2, and starts it on pve3 two hours later.
 """
 
 import pytest
@@ -16,7 +16,7 @@ from tests.support.overrides import set_response
 from tests.support.replication import find_problems
 from tests.support.tasks import DAY, HOUR
 
-SHUTDOWN, TAKEOVER = -3 * HOUR, -2 * HOUR
+SHUTDOWN, TAKEOVER = -4 * HOUR, -2 * HOUR
 JOB = {"id": "400-0", "guest": 400, "type": "local", "source": "pve3", "target": "pve2"}
 
 
@@ -71,6 +71,11 @@ NO_LOST_WRITES = {
     ],
     "a migration from a node whose tasks are gone": [
         *build_outage(others=()),
+        forget_tasks_before(0),
+    ],
+    "the same, long after a reboot of the new node": [
+        *build_outage(others=()),
+        *shut_down("pve3", SHUTDOWN + 120),
         forget_tasks_before(0),
     ],
     "shared storage": [*build_outage(), set_response("/cluster/replication", [])],

@@ -67,6 +67,14 @@ def test_an_image_file_of_a_vm_is_no_bind_mount(find_notice):
     assert notice == "NOTICE: Backups exclude scsi1 of VM 100 (web)."
 
 
-@pytest.mark.parametrize(("path", "shown"), [("/", '"/"'), ('/a"\nStop it', '"/a\' Stop it"')])
+@pytest.mark.parametrize(
+    ("path", "shown"),
+    [
+        ("/", '"/"'),
+        ("/Bücher", '"/Bücher"'),
+        ("/Bücher".encode().decode("latin-1"), '"/Bücher"'),
+        ('/a"\nStop it', '"/a\' Stop it"'),
+    ],
+)
 def test_a_path_stays_quoted_text(find_notice, path, shown):
     assert f"the host path {shown}, mounted in" in find_notice([exclude(200, "files", mp0=path)])

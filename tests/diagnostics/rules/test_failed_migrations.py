@@ -52,7 +52,7 @@ def test_no_target_is_named_unless_all_are_known_nodes(ask, task, others):
 
 def test_many_failures_are_counted_without_reading_each_log(monkeypatch):
     answer, cluster = run_scenario(infrastructure_scenario("", *fail_repeatedly(175)), monkeypatch)
-    count = '". VM 100 (web) has failed to migrate 175 times in a row in the last 24 hours.'
+    count = '". In the last 24 hours, migration has failed 175 times in a row for VM 100 (web).'
     assert find_warning(answer).endswith(count)
     assert len([path for path in cluster.source_by_path if ":qmigrate:100:" in path]) < 10
 
@@ -68,12 +68,21 @@ def test_many_failures_are_counted_without_reading_each_log(monkeypatch):
     ids=["an old failure", "a request to HA", "a success", "forgotten tasks"],
 )
 def test_only_the_consecutive_failures_of_a_day_count(ask, other, count):
-    assert f"to migrate {count} in a row" in find_warning(ask(*fail_repeatedly(4), other))
+    assert f"has failed {count} in a row" in find_warning(ask(*fail_repeatedly(4), other))
 
 
-def test_guests_with_the_same_count_share_a_sentence(ask):
-    warning = find_warning(ask(*fail_repeatedly(2), *fail_repeatedly(2, 101)))
-    assert warning.count("in a row") == warning.count("have each failed to migrate twice") == 1
+def test_each_guest_of_a_group_has_its_own_count(ask):
+    warning = find_warning(ask(*fail_repeatedly(2), *fail_repeatedly(3, 101)))
+    assert "failed twice in a row for VM 100 (web), 3 times in a row for VM 101" in warning
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_counted"), [(["qmstart"], False), (["qmstart", "qmstop"], True)]
+)
+def test_a_migration_with_problems_counts_only_if_the_guest_did_not_move(ask, steps, is_counted):
+    migration = add_task_at(100, "qmigrate", 100, seconds=30, status="migration problems")
+    on_target = [add_task_at(110, step, 100, ROOT, node="pve2") for step in steps]
+    assert ("twice in a row" in find_warning(ask(fail(0), migration, *on_target))) is is_counted
 
 
 @pytest.mark.parametrize(
