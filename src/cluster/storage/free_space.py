@@ -6,18 +6,19 @@ something else fills the pool. So does the size of a share or a Backup Server on
 Proxmox does not show quotas, so a new one is inferred from the size. Known limits:
 
 - A sudden copy that takes over three quarters of the free space looks like a new quota, and hides
-  the date from other data's growth for three days.
+  the date from other data's growth for three days. One of over three times the week's earlier loss
+  hides it until the size falls again.
 - A quota that takes less looks like a copy, so its dataset keeps the pool's rate for up to three
-  days.
+  days, or the pool's weekly steps for a week.
 """
 
 from .history import History, Measurement
+from .recurrence import measure_rate_of_weekly_steps
 from .series import measure_largest_fall
 
 MIN_SHRINKAGE_RATIO = 0.1  # of the loss; below it, the storage's own usage decides
-# Of the free space that is left. Also of the earlier falls, because the last night before a pool
-# is full takes most of the free space too.
-MIN_QUOTA_FACTOR = 3
+MIN_QUOTA_FACTOR = 3  # of the earlier loss, or of the free space that is left
+MAX_DRIFT_RATIO = 0.05  # of the earlier loss; snapshots still lower the size under a quota
 
 
 def restate_loss_as_usage(
@@ -27,17 +28,20 @@ def restate_loss_as_usage(
 
     They have no rows from before a new quota, and none at all if other data took no space.
     """
-    week = _select_since_quota(week, current)
     month = _select_since_quota(month, current)
+    # Within one week, a weekly step can look like a quota.
+    if not measure_rate_of_weekly_steps(_restate(month, current.total)):
+        week = _select_since_quota(week, current)
     if not _has_shrunk(week):
         return [], [], current
     # With this size, the storages of a pool get the same result, however much each of them holds.
     size = max(row.free for row in [*week, current])
+    *week, current = _restate([*week, current], size)
+    return week, _restate(month, size), current
 
-    def restate(row: Measurement) -> Measurement:
-        return Measurement(row.time, size, size - row.free)
 
-    return list(map(restate, week)), list(map(restate, month)), restate(current)
+def _restate(history: History, size: float) -> History:
+    return [Measurement(row.time, size, size - row.free) for row in history]
 
 
 def _has_shrunk(history: History) -> bool:
@@ -55,6 +59,10 @@ def _select_since_quota(history: History, current: Measurement) -> History:
         return history
     start = falls.index(max(falls))
     end = start + 2
-    earlier_falls = falls[: max(start - 1, 0)]
-    is_quota = falls[start] > MIN_QUOTA_FACTOR * max([rows[end].free, *earlier_falls])
-    return history[end:] if is_quota else history
+    limit = falls[start] / MIN_QUOTA_FACTOR
+    # The last night before a pool is full leaves little too, but is like the nights before it.
+    has_left_little = max([rows[end].free, *falls[: max(start - 1, 0)]]) < limit
+    earlier_loss = measure_largest_fall([row.total for row in rows[: start + 1]])
+    later_loss = measure_largest_fall([row.total for row in rows[end + 1 :]])
+    has_ended_loss = earlier_loss < limit and later_loss <= MAX_DRIFT_RATIO * earlier_loss
+    return history[end:] if has_left_little or has_ended_loss else history

@@ -54,7 +54,7 @@ def find_own_growth(
 ) -> Growth | None:
     """Return the recurring growth of a storage's usage. Weekly patterns need the `month`."""
     if storage.type == "lvm":  # thick LVM grows only by new disks, and a few of those are no trend
-        return _find_growth(week, month, current, [MOST_DAYS])
+        return _find_growth(week, [], current, [MOST_DAYS])
     return _find_growth(week, month, current, USAGE_SCALES)
 
 

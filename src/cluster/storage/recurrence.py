@@ -5,13 +5,15 @@ copy raises the peak of one period, or of two if it crosses a boundary, so each 
 """
 
 from itertools import pairwise
-from statistics import fmean, median
+from statistics import median
 from typing import NamedTuple
 
 from ...text.times import DAY, HOUR, WEEK
 from .history import History
+from .series import find_past_usages
 
 MIN_RISE_RATIO = 0.2  # of the largest rise; the guests' slow growth does not repeat a copy
+MIN_KEPT_RATIO = 0.2  # of the growth; with less of it left, a clean-up or pruning has undone it
 MIN_STEP_RATIO = 0.25  # of a week's rise, in one day; a job on each weeknight adds a fifth
 
 
@@ -51,7 +53,8 @@ def measure_recurring_rate(history: History, scale: Scale) -> float:
         return 0
     usual = median(rises)
     rises = [usual if rise > scale.one_off_factor * usual else rise for rise in rises]
-    return fmean(rises) * DAY / scale.period
+    days = scale.periods * scale.period / DAY
+    return sum(rises) / days if _is_kept(history, sum(rises), days) else 0
 
 
 def measure_rate_of_weekly_steps(month: History) -> float:
@@ -60,10 +63,19 @@ def measure_rate_of_weekly_steps(month: History) -> float:
     Daily growth is left to the shorter scales, which see its end within three days.
     """
     rises = _list_rises(month, WEEKS.period, WEEKS.periods)
-    if not _has_recurred(rises, WEEKS):
+    # The first backup that is pruned still raises the peak, because vzdump prunes afterwards.
+    if not (_has_recurred(rises, WEEKS) and _is_kept(month, median(rises), days=7)):
         return 0
-    has_steps = max(_list_rises(month, DAY, periods=7)) > MIN_STEP_RATIO * max(rises)
-    return median(rises) * DAY / WEEK if has_steps else 0
+    # On Proxmox VE 8, a step can be spread over two rows of half a day.
+    half_days = _list_rises(month, DAY // 2, periods=14)
+    largest_step = max(first + second for first, second in pairwise(half_days))
+    return median(rises) * DAY / WEEK if largest_step > MIN_STEP_RATIO * max(rises) else 0
+
+
+def _is_kept(history: History, growth: float, days: float) -> bool:
+    """Whether the usage still shows the `growth` of the last `days`."""
+    before, after = find_past_usages(history, (days, 0))
+    return after - before > MIN_KEPT_RATIO * growth
 
 
 def _has_recurred(rises: list[float], scale: Scale) -> bool:

@@ -26,6 +26,7 @@ from tests.support.storage_series import (
     list_space_problems,
     replay_host,
     set_history,
+    set_month,
 )
 from tests.support.tasks import DAY, HOUR
 
@@ -111,6 +112,53 @@ def test_thick_lvm_gets_a_finding_only_for_new_disks_on_most_days(
     )
     answer = replay_host(monkeypatch, *history, set_storage("local-lvm", type="lvm"))
     assert len(list_space_problems(answer)) == findings
+
+
+def test_a_new_disk_each_week_on_thick_lvm_gives_no_finding(monkeypatch, step):
+    def figures_at(age):
+        return 400, back_up_weekly(1)(age)
+
+    state = *set_history("local-lvm", figures_at, step), set_month("local-lvm", figures_at, step)
+    assert not list_space_problems(
+        replay_host(monkeypatch, *state, set_storage("local-lvm", type="lvm"))
+    )
+
+
+def test_growth_that_was_deleted_gives_no_finding(replay, step):
+    def backups_at(age):
+        return 100 if age < 6 * HOUR else 420 - 80 * min(count_nights(age), 4)
+
+    assert not list_space_problems(replay(*fill_rpool(step, backups_at, free=400)))
+
+
+def test_the_first_pruning_ends_the_date_of_a_weekly_job(replay, step):
+    def backups_at(age):
+        return back_up_weekly(2)(age) - 60 * (age < 2 * DAY - HOUR)
+
+    assert find_dates(replay(*fill_rpool(step, backups_at))) == {285}
+
+
+@pytest.mark.parametrize("hours", [26, 32, 38, 44])
+def test_three_backups_a_week_keep_their_warning_at_any_hour(replay, step, hours):
+    def backups_at(age):
+        return 800 - sum(50 * ((age - hours * HOUR - day * DAY) // WEEK + 1) for day in (0, 3, 5))
+
+    (problem,) = list_space_problems(replay(*fill_rpool(step, backups_at, free=120)))
+    assert problem.startswith("WARNING")
+
+
+@pytest.mark.parametrize("hours", [0.2, 7, 36])
+def test_a_generous_new_quota_gives_no_finding(replay, step, hours):
+    def figures_at(age):
+        return (230 if age < hours * HOUR else 370 + 3 * age / DAY), 170
+
+    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+
+
+def test_a_weekly_step_of_other_data_is_no_quota(replay, step):
+    state = share_space(lambda age: 335 - back_up_weekly(2.5)(age), {"backup": lambda _: 50}, step)
+    (problem,) = list_space_problems(replay(*state))
+    assert "will be full in about 4 days" in problem
 
 
 RECENT_LOSSES = {
