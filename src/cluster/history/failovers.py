@@ -13,6 +13,8 @@ Known limits:
   offline. If two nodes were lost at once, the machine's previous start is needed.
 - Any unexplained start in those minutes passes for a recovery: a restart in place whose previous
   start is no longer listed, or a request through `ha-manager` or the HA panel, which leave no task.
+- If some node's tasks are incomplete, a late takeover counts only within an hour of the new node's
+  boot.
 """
 
 from ...models import Machine

@@ -30,8 +30,8 @@ def restate_loss_as_usage(
     """
     month = _select_since_quota(month, current)
     # Within one week, a weekly step can look like a quota.
-    if not measure_rate_of_weekly_steps(_restate(month, current.total)):
-        week = _select_since_quota(week, current)
+    weekly_step = 7 * measure_rate_of_weekly_steps(_restate(month, current.total))
+    week = _select_since_quota(week, current, weekly_step)
     if not _has_shrunk(week):
         return [], [], current
     # With this size, the storages of a pool get the same result, however much each of them holds.
@@ -50,7 +50,7 @@ def _has_shrunk(history: History) -> bool:
     return shrinkage > MIN_SHRINKAGE_RATIO * measure_largest_fall([row.free for row in history])
 
 
-def _select_since_quota(history: History, current: Measurement) -> History:
+def _select_since_quota(history: History, current: Measurement, weekly_step: float = 0) -> History:
     """Drop the rows up to a new quota, under which the pool's earlier loss no longer applies."""
     rows = [*history, current]
     # The rows are averages, so a step can be spread over two of them.
@@ -60,6 +60,8 @@ def _select_since_quota(history: History, current: Measurement) -> History:
     start = falls.index(max(falls))
     end = start + 2
     limit = falls[start] / MIN_QUOTA_FACTOR
+    if weekly_step >= limit:
+        return history
     # The last night before a pool is full leaves little too, but is like the nights before it.
     has_left_little = max([rows[end].free, *falls[: max(start - 1, 0)]]) < limit
     earlier_loss = measure_largest_fall([row.total for row in rows[: start + 1]])

@@ -8,11 +8,12 @@ from ...text.times import DAY, HOUR, WEEK
 from .free_space import restate_loss_as_usage
 from .growth import Growth, calculate_days_left, find_loss, find_own_growth
 from .history import History, Measurement, get_current_measurement
-from .series import find_past_usages
+from .series import find_lasting_peak, find_past_usages
 from .surges import Surge, find_surge
 
 # On Proxmox VE 8, a step of just under a week ago is averaged into a row of three hours.
 LOSS_WEEK = WEEK + 3 * HOUR
+DAYS_IN_WEEKS_ROWS = 6.5  # the RRD timeframe "week" is half an hour short of 7 days
 RECENT_GROWTH_DAYS = (1, 6)
 
 
@@ -82,10 +83,12 @@ def _measure_last_day(week: History, current: Measurement) -> float:
 
 
 def _measure_last_week(week: History, current: Measurement) -> float:
-    """Return the last week's loss in bytes per day. An earlier clean-up does not offset it."""
+    """Return the last week's loss in bytes per day. A clean-up does not offset it."""
     rows = [row for row in [*week, current] if row.time >= current.time - LOSS_WEEK]
     days = max((current.time - rows[0].time) / DAY, 1)
-    return max(_measure_loss(row, current) for row in rows) / days
+    loss_until_now = max(_measure_loss(row, current) for row in rows)
+    growth_until_peak = find_lasting_peak(week, DAYS_IN_WEEKS_ROWS) - rows[0].used
+    return max(loss_until_now, growth_until_peak) / days
 
 
 def _measure_loss(before: Measurement, after: Measurement) -> float:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, HOUR, WEEK
 from .history import History
-from .series import find_past_usages
+from .series import find_lasting_peak, find_past_usages
 
 MIN_RISE_RATIO = 0.2  # of the largest rise; the guests' slow growth does not repeat a copy
 MIN_KEPT_RATIO = 0.2  # of the growth; with less of it left, a clean-up or pruning has undone it
@@ -64,12 +64,19 @@ def measure_rate_of_weekly_steps(month: History) -> float:
     """
     rises = _list_rises(month, WEEKS.period, WEEKS.periods)
     # The first backup that is pruned still raises the peak, because vzdump prunes afterwards.
-    if not (_has_recurred(rises, WEEKS) and _is_kept(month, median(rises), days=7)):
+    if not (_has_recurred(rises, WEEKS) and _has_lasted(month, median(rises))):
         return 0
-    # On Proxmox VE 8, a step can be spread over two rows of half a day.
-    half_days = _list_rises(month, DAY // 2, periods=14)
+    # On Proxmox VE 8, a step can be spread over two rows of half a day. The first rise is
+    # dropped, because the half day before it may lack the peak of a nightly backup.
+    half_days = _list_rises(month, DAY // 2, periods=15)[1:]
     largest_step = max(first + second for first, second in pairwise(half_days))
     return median(rises) * DAY / WEEK if largest_step > MIN_STEP_RATIO * max(rises) else 0
+
+
+def _has_lasted(month: History, step: float) -> bool:
+    """Whether the last week's step is still there, or was for half a day."""
+    (before,) = find_past_usages(month, [7])
+    return find_lasting_peak(month, days=7) - before > MIN_KEPT_RATIO * step
 
 
 def _is_kept(history: History, growth: float, days: float) -> bool:

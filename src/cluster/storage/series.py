@@ -1,7 +1,7 @@
 """Measurements on a storage's history, which the parts of the forecast share."""
 
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
 from ...text.times import DAY
 from .history import History
@@ -13,6 +13,16 @@ def find_past_usages(history: History, days_ago: Sequence[float]) -> list[float]
         return []
     times = [history[-1].time - days * DAY for days in days_ago]
     return [next(row.used for row in reversed(history) if row.time <= time) for time in times]
+
+
+def find_lasting_peak(history: History, days: float) -> float:
+    """Return the highest usage of the last `days` that lasted half a day, or is still there.
+
+    This includes a backup that somebody removed later, but not one that its job pruned at once.
+    Returns 0 if the history begins later.
+    """
+    usages = find_past_usages(history, [half_days / 2 for half_days in range(int(2 * days) + 1)])
+    return max([*usages[:1], *map(min, pairwise(usages))], default=0)
 
 
 def measure_largest_fall(values: list[float]) -> float:

@@ -148,17 +148,34 @@ def test_three_backups_a_week_keep_their_warning_at_any_hour(replay, step, hours
 
 
 @pytest.mark.parametrize("hours", [0.2, 7, 36])
-def test_a_generous_new_quota_gives_no_finding(replay, step, hours):
+@pytest.mark.parametrize("pool_loss", [3, 5.5])
+def test_a_generous_new_quota_gives_no_finding(replay, step, hours, pool_loss):
     def figures_at(age):
-        return (230 if age < hours * HOUR else 370 + 3 * age / DAY), 170
+        return (230 if age < hours * HOUR else 370 + pool_loss * age / DAY), 170
 
-    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+    state = *set_history("local", figures_at, step), set_month("local", figures_at, step)
+    assert not list_space_problems(replay(*state))
 
 
 def test_a_weekly_step_of_other_data_is_no_quota(replay, step):
     state = share_space(lambda age: 335 - back_up_weekly(2.5)(age), {"backup": lambda _: 50}, step)
     (problem,) = list_space_problems(replay(*state))
     assert "will be full in about 4 days" in problem
+
+
+def test_removing_one_backup_by_hand_keeps_the_weekly_date(replay, step):
+    state = fill_rpool(step, lambda age: back_up_weekly(4.5)(age) - 60 * (age < DAY))
+    (problem,) = list_space_problems(replay(*state))
+    assert "will be full in about 23 days" in problem
+
+
+@pytest.mark.parametrize("hours", [5, 17])
+def test_a_pruned_nightly_backup_is_no_weekly_step(replay, step, hours):
+    def backups_at(age):
+        is_running = (age - hours * HOUR) % DAY < 3 * HOUR
+        return 400 - 8 * max(age / DAY - 3.7, 0) + 100 * is_running
+
+    assert not list_space_problems(replay(*fill_rpool(step, backups_at, free=160)))
 
 
 RECENT_LOSSES = {
