@@ -38,10 +38,12 @@ def count_nights(age):
 def build_rows(figures_at, step, days, readings=READINGS_PER_ROW):
     rows = []
     for end in range(NOW // step * step - days * DAY + step, NOW + 1, step):
-        moments = range(end, end - step, -step // readings)
-        totals, usages = zip(*(figures_at(NOW - moment) for moment in moments), strict=True)
-        total, used = (sum(values) * GIB / readings for values in (totals, usages))
-        rows.append({"time": end, "total": total, "used": used})
+        total = used = 0
+        for moment in range(end, end - step, -step // readings):
+            size, usage = figures_at(NOW - moment)
+            total += size
+            used += usage
+        rows.append({"time": end, "total": total * GIB / readings, "used": used * GIB / readings})
     return rows
 
 
