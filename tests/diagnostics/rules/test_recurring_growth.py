@@ -178,6 +178,36 @@ def test_a_pruned_nightly_backup_is_no_weekly_step(replay, step, hours):
     assert not list_space_problems(replay(*fill_rpool(step, backups_at, free=160)))
 
 
+def test_a_tight_quota_on_a_fast_filling_pool_gives_no_finding(replay, step):
+    def figures_at(age):
+        return (200 if age < 7 * HOUR else 370 + 40 * age / DAY), 170
+
+    assert not list_space_problems(replay(*set_history("local", figures_at, step)))
+
+
+def test_a_copy_that_was_deleted_is_no_fast_day(replay, step):
+    def disks_at(age):
+        return grow_steadily(9)(age) + 100 * (8 * HOUR < age < 14 * HOUR)
+
+    assert find_dates(replay(*fill_rpool(step, disks_at=disks_at))) == {22}
+
+
+def test_small_weekly_steps_bring_a_daily_date_within_a_month(replay, step):
+    state = fill_rpool(step, lambda age: back_up_weekly(3.5)(age) / 3, disks_at=grow_steadily(5.5))
+    (problem,) = list_space_problems(replay(*state, tool="list_infrastructure"))
+    assert "will be full in about 24 days" in problem
+
+
+def test_an_enlargement_does_not_hide_a_heavy_day(monkeypatch, step):
+    def figures_at(age):
+        return (720, guest_disks_at(age) - 10) if age > 8 * HOUR else (760, guest_disks_at(age))
+
+    answer = replay_host(
+        monkeypatch, *set_history("local-lvm", figures_at, step), tool="list_storage"
+    )
+    assert find_dates(answer, "local-lvm") == {None}
+
+
 RECENT_LOSSES = {
     "two weekly backups": back_up_weekly(3, weeks=2),
     "a heavy day": lambda age: 170 - 5 * (age > 8 * HOUR),
