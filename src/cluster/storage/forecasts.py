@@ -1,7 +1,8 @@
 """When each storage will be full, or else how its usage has changed.
 
 Each storage's history gives an `Outlook`. Of the storages that share their free space, the earliest
-date counts for all, unless it is distant and the recent loss of one of them contradicts it.
+date counts for all, unless it is distant and the recent loss of one of them contradicts it. The
+peak of a backup storage can then bring that date forward.
 """
 
 import math
@@ -10,6 +11,7 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...transport.reader import ClusterReader
+from .backup_peaks import BackupPeak, fetch_peaks, find_peak_candidates, prefetch_maxima
 from .growth import FORECAST_NOTICE_DAYS, Growth
 from .history import (
     History,
@@ -18,7 +20,7 @@ from .history import (
     get_current_measurement,
 )
 from .outlook import Outlook, build_outlook
-from .shared_space import fetch_sharers, list_possible_sharers
+from .shared_space import fetch_sharers, is_same_file_system, list_possible_sharers
 from .surges import Surge
 from .trends import classify_usage_trend, select_last_week, summarize_past_usage
 
@@ -40,12 +42,14 @@ class Forecast(NamedTuple):
         surge: The surge behind the date, if any.
         is_filled_by_others: Whether other data is known to explain the date.
         growing_sharer: The name of the storage that holds this data, or "" if none does.
+        peak: The peak that the date is for, if any.
     """
 
     storage: Storage
     surge: Surge | None = None
     is_filled_by_others: bool = False
     growing_sharer: str = ""
+    peak: BackupPeak | None = None
 
 
 def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -57,8 +61,8 @@ def fetch_forecasts(
 ) -> list[Forecast]:
     """Return a forecast for each storage, from a week of RRD data.
 
-    The month's data is read where weekly steps or a weekly cycle could change the answer. Without
-    `shows_every_date`, the answer shows a date only in a finding.
+    The month's data is read where weekly steps, a weekly cycle or a peak could change the answer.
+    Without `shows_every_date`, the answer shows a date only in a finding.
     """
 
     def has_shown_date(outlook: Outlook) -> bool:
@@ -71,6 +75,8 @@ def fetch_forecasts(
 
     prefetch_histories(reader, storages)
     weeks = [fetch_history(reader, s) if _needs_forecast(s, storages) else [] for s in storages]
+    candidates = list(find_peak_candidates(storages, weeks))
+    prefetch_maxima(reader, candidates)
     outlooks = [
         build_outlook(storage, week, [], reader.now)
         for storage, week in zip(storages, weeks, strict=True)
@@ -82,10 +88,16 @@ def fetch_forecasts(
         for outlook, week in zip(outlooks, weeks, strict=True)
     ]
     outlooks = [o if has_shown_date(o) else o._replace(growth=None) for o in outlooks]
-    return [
+    forecasts = [
         _fetch_forecast(reader, outlook, week, outlooks)
         for outlook, week in zip(outlooks, weeks, strict=True)
     ]
+    for peak in fetch_peaks(reader, candidates):
+        sharers = fetch_sharers(reader, peak.storage, storages)
+        for position, storage in enumerate(storages):
+            if storage in sharers or is_same_file_system(storage, peak.storage):
+                forecasts[position] = _date_by_peak(forecasts[position], peak)
+    return forecasts
 
 
 def rank_by_date(storage: Storage) -> float:
@@ -182,6 +194,17 @@ def _build_dated_forecast(outlook: Outlook, growth: Growth, space: list[Outlook]
         return Forecast(storage, outlook.surge, is_filled_by_others=True, growing_sharer=sharer)
     has_hardly_grown = outlook.recent_pace is not None and outlook.recent_pace < min_pace
     return Forecast(storage, outlook.surge, is_filled_by_others=has_hardly_grown and not growing)
+
+
+def _date_by_peak(forecast: Forecast, peak: BackupPeak) -> Forecast:
+    """Bring a date forward, or create one if it is near enough for a finding."""
+    storage = forecast.storage
+    days = storage.full_in_days
+    is_relevant = peak.days <= FORECAST_NOTICE_DAYS if days is None else peak.days < days
+    if not (is_relevant and _can_have_date(storage)):
+        return forecast
+    storage = replace(storage, full_in_days=peak.days, usage_trend="growing", past_usage=None)
+    return Forecast(storage, peak=peak)
 
 
 def _choose_growing_sharer(storage: Storage, growing: list[Storage]) -> str:

@@ -44,6 +44,10 @@ def group_by_file_system(storages: Iterable[Storage]) -> Iterable[list[Storage]]
     return group_by(storages, _identify_file_system).values()
 
 
+def is_same_file_system(first: Storage, second: Storage) -> bool:
+    return _identify_file_system(first) == _identify_file_system(second)
+
+
 def _identify_file_system(storage: Storage) -> object:
     own_space = "" if storage.type in FILE_STORAGE_TYPES else storage.storage
     return *storage.nodes, storage.total, round(storage.fullness, 3), own_space
@@ -142,7 +146,7 @@ def list_possible_sharers(storage: Storage, storages: list[Storage]) -> list[Sto
         other
         for other in others
         if {storage.type, other.type} <= ZFS_STORAGE_TYPES and _has_same_free_space(storage, other)
-        if _identify_file_system(other) != _identify_file_system(storage)
+        if not is_same_file_system(storage, other)
     ]
 
 

@@ -24,7 +24,7 @@ from ...transport.values import parse_bool
 
 NOTABLE_DIFFERENCE_RATIO = 0.01  # of a storage's size
 USAGE_TREND_TEXTS = {
-    "steady": "usage is steady",
+    "steady": "usage was steady in the last week",
     "falling": "usage is falling",
     "unknown": "usage trend is unknown",
 }
@@ -36,7 +36,7 @@ def advise_on_dead_mount(nodes: Sequence[str]) -> str:
 
 
 def format_usage_trend(storage: Storage) -> str:
-    """Format a storage's usage trend. Example: usage is steady.
+    """Format a storage's usage trend. Example: usage is falling.
 
     Returns "" if the trend is not set, or is "growing", which comes with a forecast.
     """

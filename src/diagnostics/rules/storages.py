@@ -21,6 +21,7 @@ from ...cluster.ceph.storages import CEPH_TYPES
 from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
 from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
+from ...cluster.storage.backup_peaks import BackupPeak
 from ...cluster.storage.forecasts import Forecast
 from ...cluster.storage.shared_space import (
     ROOT_DISK,
@@ -305,6 +306,8 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
         yield f"Storage {name} will be {format_days_left(days)}."
     if forecast.surge:
         yield _describe_surge(forecast.surge)
+    if forecast.peak:
+        yield _describe_peak(forecast.peak)
     if forecast.growing_sharer:
         yield f"Most of the growth is on storage {quote(forecast.growing_sharer)}."
     elif forecast.is_filled_by_others and not shortage.has_date_of_sharer:
@@ -329,6 +332,15 @@ def _describe_surge(surge: Surge) -> str:
     if surge.is_own:
         return f"It grew {amounts}, and has only {format_bytes(surge.free)} free."
     return f"Its free space fell {amounts}, and is now only {format_bytes(surge.free)}."
+
+
+def _describe_peak(peak: BackupPeak) -> str:
+    """The RRD data does not show what causes a peak, so a backup is only the example."""
+    return (
+        f"That date is for a recurring peak: storage {quote(peak.storage.storage)} temporarily "
+        f"needs about {format_bytes(peak.swing)} extra, as when a backup is written before the "
+        "old one is pruned."
+    )
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:

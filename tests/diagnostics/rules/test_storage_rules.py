@@ -148,7 +148,7 @@ def test_separate_zfs_pools_with_equal_free_space_are_not_shown_as_sharing_it(
 @pytest.mark.parametrize(
     ("daily_usage", "trend", "phrase"),
     [
-        ([92] * 7, "steady", "usage is steady"),
+        ([92] * 7, "steady", "usage was steady in the last week"),
         ([99] * 3 + [92] * 4, "falling", "usage is falling"),
         ([50] * 2 + [92] * 5, "irregular", "usage was 50% 6 days ago"),
         ([92], "unknown", "usage trend is unknown"),

@@ -138,7 +138,7 @@ def test_a_moving_usage_has_its_range(list_storage, last_week, now):
 
 def test_a_backup_before_the_pruning_is_steady(list_storage):
     answer = list_storage(lambda age: 73 if 8 * HOUR < age % DAY < 9 * HOUR else 70)
-    assert "usage is steady" in find_row(answer)
+    assert "usage was steady in the last week" in find_row(answer)
     assert find_storage(answer, "local-lvm")["past_usage"] is None
 
 
@@ -156,7 +156,7 @@ def test_a_share_whose_size_has_shrunk_once_is_not_steady(list_storage):
 
 def test_an_enlarged_storage_is_still_steady(list_storage):
     answer = list_storage(lambda _: 70, size_at=lambda age: 80 if age > DAY else 100)
-    assert "usage is steady" in find_row(answer)
+    assert "usage was steady in the last week" in find_row(answer)
 
 
 @pytest.mark.parametrize(
