@@ -14,7 +14,7 @@ from ...cluster.guests.starts import (
     list_starts_of_process,
 )
 from ...cluster.history.lifetimes import get_lifetime, list_lifetimes, may_be_former_machine
-from ...cluster.history.migrations import count_failed_migrations
+from ...cluster.history.migrations import count_failed_migrations, has_failed_to_move
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
@@ -26,7 +26,7 @@ from ...cluster.tasks.task_lists import (
 )
 from ...cluster.tasks.task_types import Operation
 from ...models import Machine
-from ...text.formatting import format_repeat_count, group_by, join_truncated
+from ...text.formatting import format_repeat_count, group_by, inflect, join_truncated
 from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
@@ -78,7 +78,11 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     }
     tasks_by_cause = group_by(
         reasons,
-        lambda task: (task.equivalence_key, normalize_error(reasons[task].result(), task.id)),
+        lambda task: (
+            task.equivalence_key,
+            normalize_error(reasons[task].result(), task.id),
+            _has_moved_guest(history, task, machines),
+        ),
     )
     for tasks in tasks_by_cause.values():
         last = max(tasks, key=lambda task: task.end_time)
@@ -147,6 +151,15 @@ def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesB
     return task.operation is not Operation.BACKUP or task.node not in history.indexes
 
 
+def _has_moved_guest(history: TaskHistory, task: Task, machines: MachinesById) -> bool:
+    """Whether a failed task is a migration that went wrong only after its guest had moved."""
+    machine = machines.get(task.vm_id)
+    # If the connection breaks, a VM stays although no task stops its copy on the target node.
+    if not machine or machine.node == task.node:
+        return False
+    return not has_failed_to_move(get_lifetime(history, machine), task)
+
+
 def _explain_failure(
     history: TaskHistory,
     tasks: list[Task],
@@ -167,7 +180,10 @@ def _explain_failure(
     is_migration = last.operation is Operation.MIGRATE
     # A migration's error can be about either node, and does not say which.
     targets = explain_migration_targets(reader, tasks) if is_migration else ""
-    failure = f"from {nodes} to {targets} failed" if targets else f"failed on {nodes}"
+    outcome = "failed"
+    if _has_moved_guest(history, last, machines):
+        outcome = f"moved the {inflect(tasks, 'guest', 'guests')}, but ended with problems"
+    failure = f"from {nodes} to {targets} {outcome}" if targets else f"{outcome} on {nodes}"
     sentences = [f"{subject} {failure} {when}: {quote(reason)}."]
     affected = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
     if is_migration:

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.events import ROOT, add_task_at, forget_tasks_before
+from tests.support.overrides import set_machine
 from tests.support.replication import find_problems
 from tests.support.scenarios import infrastructure_scenario
 from tests.support.tasks import DAY
@@ -97,3 +98,35 @@ def test_an_attempt_hides_only_the_first_two_failures(ask, attempt, failures, wa
 def test_a_migration_that_works_ends_the_warning(ask):
     answer = ask(*fail_repeatedly(5), add_task_at(100, "qmigrate", 100, ROOT))
     assert not find_problems(answer, "Migration of")
+
+
+def end_with_problems(vm_id, node, steps=("qmstart",)):
+    """Migrate a VM from pve1 to pve2, where the `steps` run. It is on `node` now."""
+    log = [
+        f"starting migration of VM {vm_id} to node 'pve2' (10.0.0.2)",
+        "TASK ERROR: migration problems",
+    ]
+    return [
+        add_task_at(100, "qmigrate", vm_id, seconds=30, status="migration problems", log=log),
+        *(add_task_at(110, step, vm_id, ROOT, node="pve2") for step in steps),
+        set_machine(f"qemu/{vm_id}", node=node),
+    ]
+
+
+def test_a_migration_that_moved_its_guest_ended_with_problems(ask):
+    warning = find_warning(ask(*end_with_problems(100, "pve2")))
+    assert "from pve1 to pve2 moved the guest, but ended with problems at " in warning
+    assert warning.endswith(': "migration problems".')
+
+
+@pytest.mark.parametrize(
+    ("node", "steps"),
+    [("pve1", ["qmstart", "qmstop"]), ("pve1", ["qmstart"]), ("pve3", ["qmstart", "qmstop"])],
+    ids=["undone", "lost connection", "recovered later"],
+)
+def test_a_guest_that_stayed_is_not_grouped_with_one_that_moved(ask, node, steps):
+    answer = ask(*end_with_problems(100, "pve2"), *end_with_problems(101, node, steps))
+    moved, stayed = find_problems(answer, "WARNING: Migration of")
+    assert "of VM 100 (web) from pve1 to pve2 moved the guest" in moved
+    assert "VM 101" in stayed
+    assert "from pve1 to pve2 failed" in stayed
