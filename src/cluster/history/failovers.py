@@ -13,8 +13,8 @@ Known limits:
   offline. If two nodes were lost at once, the machine's previous start is needed.
 - Any unexplained start in those minutes passes for a recovery: a restart in place whose previous
   start is no longer listed, or a request through `ha-manager` or the HA panel, which leave no task.
-- If some node's tasks are incomplete, a late takeover counts only within an hour of the new node's
-  boot.
+- A late takeover needs the new node's tasks to reach back to the stop. If another node's do not, it
+  counts only within an hour of the new node's boot.
 """
 
 from ...models import Machine
@@ -71,6 +71,8 @@ def _probe_late_takeover(
         for task in lifetime.tasks
     )
     if previous.node == start.node or was_moved_by_task:
+        return False
+    if history.find_start_of_record([start.node]) > previous.end:  # it may have run there since
         return False
     boot = fetch_next_boot(history, previous.node, previous.end)
     # HA stops its machines after the stopall task has ended, so the two need not overlap.

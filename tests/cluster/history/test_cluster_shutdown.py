@@ -78,6 +78,10 @@ NO_LOST_WRITES = {
         *shut_down("pve3", SHUTDOWN + 120),
         forget_tasks_before(0),
     ],
+    "a restart on a node that has forgotten the takeover": [
+        *build_outage(),
+        forget_tasks_before(SHUTDOWN + HOUR, "pve3"),
+    ],
     "shared storage": [*build_outage(), set_response("/cluster/replication", [])],
 }
 
