@@ -24,7 +24,7 @@ def explain_exclusions(
         sentences.append(f"Backups exclude {_explain_volumes(reader, volumes, machines)}.")
     if mounts := [volume for volume in excluded if volume.host_path]:
         verb = "also exclude" if volumes else "exclude"
-        sentences += [f"Backups {verb} {_format_bind_mounts(mounts)}.", BIND_MOUNT_ADVICE]
+        sentences += [f"Backups {verb} {_format_bind_mounts(mounts, machines)}.", BIND_MOUNT_ADVICE]
     return " ".join(sentences)
 
 
@@ -47,16 +47,26 @@ def _format_volume(volume: ExcludedVolume, config: Row) -> str:
     return f"{disk} of {volume.guest}{location}"
 
 
-def _format_bind_mounts(mounts: list[ExcludedVolume]) -> str:
+def _format_bind_mounts(mounts: list[ExcludedVolume], machines: list[Machine]) -> str:
     """Example: the host path "/tank/photos", mounted in CT 102 (files), CT 105 (immich)."""
+    node_by_id = {machine.vm_id: machine.node for machine in machines}
     labels = []
     for path, group in group_by(mounts, lambda mount: mount.host_path).items():
-        containers = join_truncated(dict.fromkeys(mount.guest for mount in group))
+        containers = _format_containers({m.guest: node_by_id.get(m.vm_id, "") for m in group})
         labels.append(f"{_quote_path(path)}, mounted in {containers}")
     paths = join_truncated(labels, "; ")
     if len(labels) > MAX_NAMES:  # "and 2 more" alone would seem to count containers
         paths += inflect(labels[MAX_NAMES:], " path", " paths")
     return f"the host {inflect(labels, 'path', 'paths')} {paths}"
+
+
+def _format_containers(node_by_guest: dict[str, str]) -> str:
+    """Name the nodes if there are several, because each may have its own directory at a path."""
+    if len(set(filter(None, node_by_guest.values()))) <= 1:
+        return join_truncated(node_by_guest)
+    return join_truncated(
+        f"{guest} on {node}" if node else guest for guest, node in node_by_guest.items()
+    )
 
 
 def _quote_path(path: str) -> str:

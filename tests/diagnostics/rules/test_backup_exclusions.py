@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import set_response
+from tests.support.overrides import set_machine, set_response
 from tests.support.scenarios import NOW
 from tests.support.tasks import HOUR, add_backup_job
 
@@ -38,6 +38,17 @@ def test_a_host_path_is_named_once_with_its_containers(find_notice):
     assert find_notice(guests) == (
         'NOTICE: Backups exclude the host paths "/tank/photos", mounted in CT 200 (files), CT 201 '
         f'(immich); "/tank/docs", mounted in CT 200 (files). {ADVICE}'
+    )
+
+
+def test_the_nodes_are_named_only_for_a_path_that_is_mounted_on_several(find_notice):
+    guests = [
+        exclude(200, "files", mp0="/mnt/data", mp1="/tank/docs"),
+        exclude(201, "immich", mp0="/mnt/data"),
+    ]
+    assert find_notice(guests, set_machine("lxc/201", node="pve2")) == (
+        'NOTICE: Backups exclude the host paths "/mnt/data", mounted in CT 200 (files) on pve1, '
+        f'CT 201 (immich) on pve2; "/tank/docs", mounted in CT 200 (files). {ADVICE}'
     )
 
 
