@@ -4,6 +4,7 @@ import re
 import sys
 import time
 from datetime import datetime
+from functools import partial
 from io import StringIO
 from itertools import pairwise
 from subprocess import check_output
@@ -61,6 +62,26 @@ def test_by_default_the_demo_shows_five_examples_and_mentions_the_rest(
     assert not any(example.intended_error for example in examples)
     assert all(any(e.question.startswith(start) for e in examples) for start in EXCERPTS)
     assert "--all" in capfd.readouterr().out
+
+
+@pytest.mark.parametrize("clock", ["02:59", "03:00", "03:30", "03:59", "04:00", "05:00"])
+def test_the_slow_night_has_its_peak_in_the_hours_around_it(clock, monkeypatch, patience):
+    now = datetime.fromisoformat(f"2027-01-05T{clock}:30+01:00").timestamp()
+    monkeypatch.setattr(time, "time", lambda: now)
+    overviews = []
+
+    async def ask_a_minute_later(parameters, examples):
+        monkeypatch.setattr(time, "time", lambda: now + MINUTE)
+        (example,) = (e for e in examples if e.question.startswith("Everything was slow"))
+        client = ProxmoxClient(Settings.parse(parameters.env))
+        ask = partial(client.get_overview, **example.arguments)
+        overviews.append(str(await anyio.to_thread.run_sync(ask)))
+
+    monkeypatch.setattr(demo, "run_calls", ask_a_minute_later)
+    demo.main(serve=False)
+    (overview,) = overviews
+    assert "CPU 84% and IO wait 31%" in overview
+    assert "disk move of VM 104 (erp) by anna@pve" in overview
 
 
 def test_a_demo_node_uses_the_memory_of_its_machines_now_and_in_the_rrd_data() -> None:

@@ -21,7 +21,7 @@ from mcp.client.stdio import StdioServerParameters, stdio_client
 
 from tests.support.cluster import serve_cluster
 from tests.support.process import ROOT
-from tests.tools.demo_cluster import DemoCluster
+from tests.tools.demo_cluster import PEAK_END_HOUR, DemoCluster, load_time_zone
 
 
 class Example(NamedTuple):
@@ -34,13 +34,19 @@ class Example(NamedTuple):
 
 
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
+SLOW_NIGHT = Example(
+    "Everything was slow between 3 and 5 am. What happened?",
+    "list_infrastructure",
+    {"since": "03:00", "until": "05:00"},
+)
+SLOW_NIGHT_YESTERDAY = Example(
+    "Everything was slow between 3 and 5 am yesterday. What happened?",
+    "list_infrastructure",
+    {"since": "yesterday 03:00", "until": "05:00"},
+)
 DEFAULT_EXAMPLES = [
     Example("Is anything wrong? Did last night's backups work?", "list_infrastructure", {}),
-    Example(
-        "Everything was slow between 3 and 5 am. What happened?",
-        "list_infrastructure",
-        {"since": "03:00", "until": "05:00"},
-    ),
+    SLOW_NIGHT,
     Example("Can I reboot pve2 tonight? What goes down with it?", "list_machines", PVE2),
     Example(
         "Which machine is 10.0.0.12, and why is it slow?", "list_machines", {"name": "10.0.0.12"}
@@ -86,6 +92,14 @@ CONTAINER_HINT = (
 )
 
 
+def choose_examples(now: float, show_all: bool) -> list[Example]:
+    """Ask about yesterday if the cluster's peak was then. From 03:00 on, "03:00" means today."""
+    examples = DEFAULT_EXAMPLES + MORE_EXAMPLES if show_all else DEFAULT_EXAMPLES
+    if datetime.fromtimestamp(now, load_time_zone()).hour >= PEAK_END_HOUR:
+        return examples
+    return [SLOW_NIGHT_YESTERDAY if example is SLOW_NIGHT else example for example in examples]
+
+
 async def run_calls(server: StdioServerParameters, examples: list[Example]) -> None:
     """Make the example calls, using the protocol version of desktop clients."""
     print("Each example has your question (#), the assistant's tool call (>) and the result.")
@@ -119,10 +133,11 @@ def print_settings(entry: dict[str, Any]) -> None:
 
 
 async def run(serve: bool, show_all: bool = False) -> None:
-    async with serve_cluster(DemoCluster()) as environ:
+    cluster = DemoCluster()
+    async with serve_cluster(cluster) as environ:
         entry = build_client_config_entry(environ)
         if not serve:
-            examples = DEFAULT_EXAMPLES + MORE_EXAMPLES if show_all else DEFAULT_EXAMPLES
+            examples = choose_examples(cluster.now, show_all)
             if path := os.environ.get("PYTHONPATH"):  # the SDK passes on only a few variables
                 entry["env"]["PYTHONPATH"] = path
             await run_calls(StdioServerParameters(**entry), examples)

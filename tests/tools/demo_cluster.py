@@ -31,6 +31,7 @@ ROOT_USER, ANNA, BEN = "root@pam", "anna@pve", "ben@pve"
 VERSION = {"release": "9.2", "version": "9.2.11", "repoid": "14a22df35955d97d"}
 ZONE_NAME = "Europe/Paris"
 CLUSTER_AGE_DAYS = 41
+PEAK_END_HOUR = 4
 CLUSTER_TASKS_PER_NODE = 25
 STATUS_AFTER_ACTION = {
     "create": "stopped",
@@ -352,24 +353,17 @@ class DemoCluster(Cluster):
 
     def _add_overnight_load_peak(self) -> None:
         """Add a disk move from 03:30 to 04:00, and high load in the RRD data."""
-        # The demo asks about the last completed period from 03:00 to 05:00. At 05:00, that period
-        # moves to the next night, possibly while the demo runs. Between 04:00 and 05:00, both
-        # nights therefore get a peak: the disk leaves its storage in one, and returns in the next.
-        limits = {"nas": find_latest_time_of_day(5, 0, self.now), "local-lvm": self.now}
-        source_by_end = {find_latest_time_of_day(4, 0, t): source for source, t in limits.items()}
-        for end, source in source_by_end.items():
-            # The peak lasts a half hour, which is the resolution of RRD data older than a day.
-            start = end - 30 * MINUTE
-            log = [f"create full clone of drive scsi0 ({format_volume_id(source, 104)})"]
-            self._add_task("pve2", "qmmove:104", ANNA, start, end - start, log)
-            direction = "netin" if source == "nas" else "netout"
-            loads = {
-                "pve2": {"cpu": 0.84, "iowait": 0.31, "loadavg": 19.0, direction: 70 * MIB},
-                101: {"cpu": 0.95},
-                104: {"cpu": 0.3, "diskread": 68 * MIB, "diskwrite": MIB},
-            }
-            for key, load in loads.items():
-                self.history.episodes[key].append(UsageEpisode(start, end, load))
+        end = find_latest_time_of_day(PEAK_END_HOUR, 0, self.now)
+        start = end - 30 * MINUTE  # the resolution of RRD data that is older than a day
+        log = [f"create full clone of drive scsi0 ({format_volume_id('local-lvm', 104)})"]
+        self._add_task("pve2", "qmmove:104", ANNA, start, end - start, log)
+        loads = {
+            "pve2": {"cpu": 0.84, "iowait": 0.31, "loadavg": 19.0, "netout": 70 * MIB},
+            101: {"cpu": 0.95},
+            104: {"cpu": 0.3, "diskread": 68 * MIB, "diskwrite": MIB},
+        }
+        for key, load in loads.items():
+            self.history.episodes[key].append(UsageEpisode(start, end, load))
 
     def _add_task(
         self,
