@@ -14,7 +14,11 @@ from ...cluster.guests.starts import (
     list_starts_of_process,
 )
 from ...cluster.history.lifetimes import get_lifetime, list_lifetimes, may_be_former_machine
-from ...cluster.history.migrations import count_failed_migrations, has_failed_to_move
+from ...cluster.history.migrations import (
+    count_failed_migrations,
+    find_start_on_target,
+    has_failed_to_move,
+)
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
@@ -154,10 +158,14 @@ def _should_report_failure(history: TaskHistory, task: Task, machines: MachinesB
 def _has_moved_guest(history: TaskHistory, task: Task, machines: MachinesById) -> bool:
     """Whether a failed task is a migration that went wrong only after its guest had moved."""
     machine = machines.get(task.vm_id)
-    # If the connection breaks, a VM stays although no task stops its copy on the target node.
-    if not machine or machine.node == task.node:
+    if not machine:
         return False
-    return not has_failed_to_move(get_lifetime(history, machine), task)
+    lifetime = get_lifetime(history, machine)
+    if has_failed_to_move(lifetime, task):
+        return False
+    # If the connection breaks, a VM stays although no task stops its copy on the target node.
+    start = find_start_on_target(lifetime, task)
+    return bool(start and start.node == machine.node)
 
 
 def _explain_failure(

@@ -121,8 +121,13 @@ def test_a_migration_that_moved_its_guest_ended_with_problems(ask):
 
 @pytest.mark.parametrize(
     ("node", "steps"),
-    [("pve1", ["qmstart", "qmstop"]), ("pve1", ["qmstart"]), ("pve3", ["qmstart", "qmstop"])],
-    ids=["undone", "lost connection", "recovered later"],
+    [
+        ("pve1", ["qmstart", "qmstop"]),
+        ("pve1", ["qmstart"]),
+        ("pve2", ["qmstart", "qmstop"]),
+        ("pve3", ["qmstart"]),
+    ],
+    ids=["undone", "lost connection", "recovered on the target", "recovered elsewhere"],
 )
 def test_a_guest_that_stayed_is_not_grouped_with_one_that_moved(ask, node, steps):
     answer = ask(*end_with_problems(100, "pve2"), *end_with_problems(101, node, steps))
