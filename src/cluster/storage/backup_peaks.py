@@ -11,6 +11,7 @@ Known limits:
 - The swing is the smallest of three weeks, so the date is some days late if the archive varies.
 - The date can stay for 8 days after the large guest has left the job, and for two weeks after the
   growth has stopped.
+- In the week after a clean-up, the date can return while a backup is written.
 """
 
 from collections.abc import Iterator
@@ -18,7 +19,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ...models import Storage
-from ...text.times import DAY, HOUR, WEEK
+from ...text.times import DAY, WEEK
 from ...transport.reader import ClusterReader
 from .history import History, build_history_endpoint, fetch_history
 from .series import measure_largest_fall
@@ -30,7 +31,6 @@ MIN_AVERAGED_FALL_RATIO = 0.005  # of the free space; an average shows little of
 MIN_SWING_RATIO = 0.25  # of the free space; a smaller peak moves the date by less than a quarter
 RECURRING_WEEKS = 3  # one or two copies are neither a recurring peak nor growth
 WINDOW = WEEK + DAY  # a weekly job does not end at the same time each week
-LONG_BACKUP_DURATION = 12 * HOUR
 
 
 class Candidate(NamedTuple):
@@ -93,13 +93,10 @@ def _find_peak(storage: Storage, week: History, maxima: History) -> BackupPeak |
     weekly_loss = max(_measure_weekly_loss(free_at_peaks), _measure_weekly_loss(free_between_peaks))
     if swing < MIN_SWING_RATIO * free or weekly_loss <= 0:
         return None
-    recently_free = [row.free for row in week if row.time > week[-1].time - LONG_BACKUP_DURATION]
-    # A backup may be running now. A finished one has kept at most a week's growth.
-    free_without_archive = max(free, max(recently_free) - weekly_loss)
     room = max(
         free_at_peaks[0],
         free_at_peaks[1] - weekly_loss,  # the last week's peak may have been a one-off
-        free_without_archive - swing,  # space may have been freed since
+        free - swing,  # space may have been freed since
     )
     return BackupPeak(storage, swing, days=int(room / weekly_loss * WEEK / DAY))
 

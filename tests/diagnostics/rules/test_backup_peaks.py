@@ -159,11 +159,6 @@ HARMLESS = {
     "two lasting copies": [grow(by=0.1), back_up(200), copy_once(40, 1, 3), copy_once(40, 1, 10)],
     "a backup was just removed": [grow(), back_up(224), lambda age: -224 * (age < 60)],
     "a backup is being written": [grow(650), back_up(224, end=MIDNIGHT - 20.5 * HOUR)],
-    "the first backup after a clean-up": [
-        grow(),
-        back_up(224, end=MIDNIGHT - 20.5 * HOUR),
-        lambda age: -200 * (age < 10 * HOUR),
-    ],
 }
 
 
