@@ -188,10 +188,11 @@ def _explain_failure(
     is_migration = last.operation is Operation.MIGRATE
     # A migration's error can be about either node, and does not say which.
     targets = explain_migration_targets(reader, tasks) if is_migration else ""
-    outcome = "failed"
+    route = f"from {nodes} to {targets}" if targets else f"from {nodes}"
     if _has_moved_guest(history, last, machines):
-        outcome = f"moved the {inflect(tasks, 'guest', 'guests')}, but ended with problems"
-    failure = f"from {nodes} to {targets} {outcome}" if targets else f"{outcome} on {nodes}"
+        failure = f"{route} moved the {inflect(tasks, 'guest', 'guests')}, but ended with problems"
+    else:
+        failure = f"{route} failed" if targets else f"failed on {nodes}"
     sentences = [f"{subject} {failure} {when}: {quote(reason)}."]
     affected = [machines[task.vm_id] for task in tasks if task.vm_id in machines]
     if is_migration:
