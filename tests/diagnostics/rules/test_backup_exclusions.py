@@ -52,6 +52,11 @@ def test_the_nodes_are_named_only_for_a_path_that_is_mounted_on_several(find_not
     )
 
 
+def test_a_container_whose_node_is_unknown_is_not_on_a_second_node(find_notice):
+    guests = [exclude(200, "files", mp0="/mnt/data"), exclude(299, "new", mp0="/mnt/data")]
+    assert "mounted in CT 200 (files), CT 299 (new)." in find_notice(guests)
+
+
 def test_many_mounts_of_one_path_do_not_hide_another_path(find_notice):
     guests = [exclude(200 + number, "app", mp0="/tank/media") for number in range(12)]
     assert '"/tank/docs"' in find_notice([*guests, exclude(220, "files", mp0="/tank/docs")])

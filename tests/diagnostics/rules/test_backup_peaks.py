@@ -152,6 +152,29 @@ def test_a_peak_reaches_the_guests_in_another_directory_of_the_file_system(repla
     assert "full in about 3 days" in replay(*state, tool="list_machines", name="100").text
 
 
+def test_a_peak_dates_no_storage_on_another_disk(replay, step):
+    answer = replay(*fill(step, grow(), back_up(224)))
+    assert find_dates(answer, "local", "local-lvm", "nas") == {None}
+
+
+def test_a_peak_dates_no_sharer_that_is_too_full_for_a_date(monkeypatch, step):
+    state = [
+        *fill(step, grow(), back_up(224), name="local"),
+        set_storage("local-zfs", total=20_000 * GIB, used=19_770 * GIB, avail=230 * GIB),
+        allocate("rpool", 96, size=21_400),
+    ]
+    answer = replay_pools(monkeypatch, *state, tool="list_storage")
+    assert find_storage(answer, "local")["shares_free_space_with"] == ["local-zfs"]
+    assert find_dates(answer, "local") == {3}
+    assert find_dates(answer, "local-zfs") == {None}
+
+
+def test_a_weekly_peak_need_not_recur_at_the_same_hour(replay, step):
+    peaks = [back_up(224, 5 * WEEK, MIDNIGHT + days * DAY) for days in (6, 13.5, 20, 27)]
+    (problem,) = list_space_problems(replay(*fill(step, grow(), *peaks)))
+    assert "recurring peak" in problem
+
+
 HARMLESS = {
     "a level peak at 97%": [grow(by=0), back_up(200)],
     "a temporary copy": [grow(), keep_for_a_day(224, 2)],
@@ -159,6 +182,11 @@ HARMLESS = {
     "two lasting copies": [grow(by=0.1), back_up(200), copy_once(40, 1, 3), copy_once(40, 1, 10)],
     "a backup was just removed": [grow(), back_up(224), lambda age: -224 * (age < 60)],
     "a backup is being written": [grow(650), back_up(224, end=MIDNIGHT - 20.5 * HOUR)],
+    "the same after one higher peak": [
+        grow(650),
+        back_up(224, end=MIDNIGHT - 20.5 * HOUR),
+        keep_for_a_day(125, 4.5),
+    ],
 }
 
 
@@ -215,11 +243,12 @@ def test_a_failed_request_for_the_maxima_is_no_gap(replay, step, fail):
     [
         ([grow(), back_up(224)], {}, True),
         ([grow(by=0)], {}, False),
+        ([grow(by=0), back_up(1)], {}, False),
         ([grow(490), back_up(224)], {}, False),
         ([grow(), back_up(224)], {"type": "pbs"}, False),
         ([grow(), back_up(224)], {"content": "iso"}, False),
     ],
-    ids=["a peak", "idle", "under half full", "a Backup Server", "no backups"],
+    ids=["a peak", "idle", "a tiny fall", "under half full", "a Backup Server", "no backups"],
 )
 def test_the_maxima_are_read_only_where_they_can_matter(monkeypatch, step, parts, changes, is_read):
     state = [*fill(step, *parts), set_storage("usb", **changes)]
