@@ -16,7 +16,8 @@ def _compute_version() -> str:
     """
     if SOURCE_DIR.name != "src":  # installed: the version was computed at build time
         return metadata.version("mcp-proxmox")
-    files = [SOURCE_DIR.parent / "requirements.txt", *sorted(SOURCE_DIR.rglob("*.py"))]
+    requirements = [SOURCE_DIR.parent / "requirements.txt", SOURCE_DIR / "constraints.txt"]
+    files = [*requirements, *sorted(SOURCE_DIR.rglob("*.py"))]
     # Text mode normalises line endings, so the checksum is the same on Windows.
     contents = "".join(file.read_text("utf-8") for file in files)
     return f"{RELEASE}+{crc32(contents.encode())}"

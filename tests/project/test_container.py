@@ -146,7 +146,8 @@ def test_the_image_contains_only_the_source_and_its_requirements(project_dir: Pa
     )
     sources = [path.relative_to(ROOT) for path in (ROOT / "src").rglob("*.py")]
     folders = {parent for path in sources for parent in path.parents}
-    expected = {Path("/app") / path for path in (*sources, *folders, "requirements.txt")}
+    requirements = ("requirements.txt", "src/constraints.txt")
+    expected = {Path("/app") / path for path in (*sources, *folders, *requirements)}
     assert set(map(Path, files)) == expected
     compiled = run_docker(*run_entrypoint, "find", IMAGE, "/app", "-name", "*.pyc")
     assert len(compiled) == len(sources)  # otherwise every start recompiles

@@ -11,11 +11,13 @@ from typing import Any
 from zipfile import ZipFile
 
 import pytest
+from packaging.markers import Marker
 
 from src.version import VERSION
 from tests.support.cluster import Cluster
 from tests.support.process import ROOT, Server
 from tests.tools import bundle
+from tests.tools.constraints import ON_TESTED_PYTHON
 
 SEARCH_PATH = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
 UVX = shutil.which("uvx", path=SEARCH_PATH) or ""
@@ -77,14 +79,40 @@ def read_version(checkout: Path) -> str:
 
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
     versions = [read_version(repository)]
-    for name in ("src/diagnostics/rules/ha.py", "requirements.txt"):
+    for name in ("src/diagnostics/rules/ha.py", "requirements.txt", "src/constraints.txt"):
         append_comment(repository / name)
         versions.append(read_version(repository))
     assert versions[0] == VERSION
-    assert len(set(versions)) == 3
+    assert len(set(versions)) == 4
 
 
-def test_uvx_runs_the_newest_commit_of_the_repository(
+def write_broken_wheel(folder: Path, name: str, version: str) -> None:
+    info = f"{name}-{version}.dist-info"
+    files = {
+        f"{name}/__init__.py": f"raise ImportError('{name} {version} is not tested')\n",
+        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n",
+        f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+        f"{info}/RECORD": "",
+    }
+    with ZipFile(folder / f"{name}-{version}-py3-none-any.whl", "w") as wheel:
+        for path, text in files.items():
+            wheel.writestr(path, text)
+
+
+@pytest.fixture
+def broken_releases(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """Offer uv a newer pydantic and setuptools that raise on import, if this Python has bounds."""
+    if Marker(ON_TESTED_PYTHON).evaluate():
+        folder = tmp_path / "releases"
+        folder.mkdir()
+        write_broken_wheel(folder, "pydantic", "2.999")
+        write_broken_wheel(folder, "setuptools", "999")
+        monkeypatch.setenv("UV_FIND_LINKS", str(folder))
+        monkeypatch.setenv("UV_PYTHON", sys.executable)
+
+
+@pytest.mark.usefixtures("broken_releases")
+def test_uvx_runs_the_newest_commit_with_the_tested_dependencies(
     repository: Path, sample_cluster: Cluster, fakepve_cafile: str, tmp_path: Path
 ) -> None:
     folder = tmp_path / "My Proxmox"

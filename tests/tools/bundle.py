@@ -16,8 +16,8 @@ from src.version import VERSION
 from tests.support.process import ROOT
 
 FILE_NAME = "mcp-proxmox.mcpb"
-# uv needs these files in addition to src.
-PROJECT_FILES = ("pyproject.toml", "requirements.txt", "README.md")
+# uv needs these files in addition to the modules.
+PROJECT_FILES = ("pyproject.toml", "requirements.txt", "src/constraints.txt", "README.md")
 URL_HELP = "Example: https://10.0.0.10:8006. Separate several nodes with commas."
 CERTIFICATE_HELP = (
     "Proxmox's CA certificate, as text or as a file path. Enter true if a public CA signed the "
