@@ -10,14 +10,14 @@ from typing import NamedTuple
 from ...cluster.ceph.ceph import fetch_ceph_status, parse_raw_fullness
 from ...cluster.ceph.storages import CEPH_TYPES, fetch_own_ceph_storages
 from ...cluster.disks.disks import fetch_zfs_pool_usages
-from ...cluster.storage.forecasts import (
+from ...cluster.forecast.forecasts import (
     TREND_MIN_USAGE_RATIO,
     Forecast,
     fetch_forecasts,
     prefetch_histories,
     rank_by_date,
 )
-from ...cluster.storage.growth import FORECAST_NOTICE_DAYS
+from ...cluster.forecast.growth import FORECAST_NOTICE_DAYS
 from ...cluster.storage.shared_space import (
     ROOT_DISK,
     build_root_disk,

@@ -19,10 +19,11 @@ from collections.abc import Iterator
 
 from ...cluster.ceph.storages import CEPH_TYPES
 from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
+from ...cluster.forecast.backup_peaks import BackupPeak
+from ...cluster.forecast.forecasts import Forecast
+from ...cluster.forecast.surges import Surge
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
 from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
-from ...cluster.storage.backup_peaks import BackupPeak
-from ...cluster.storage.forecasts import Forecast
 from ...cluster.storage.shared_space import (
     ROOT_DISK,
     ROOT_POOL,
@@ -39,7 +40,6 @@ from ...cluster.storage.storages import (
     holds_guest_disks,
     list_node_storages,
 )
-from ...cluster.storage.surges import Surge
 from ...cluster.storage.thin_pools import (
     THIN_POOLS,
     fetch_storages_on_thin_pool,

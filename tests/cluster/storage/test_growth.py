@@ -4,7 +4,7 @@ from itertools import pairwise
 
 import pytest
 
-from src.cluster.storage.growth import find_own_growth
+from src.cluster.forecast.growth import find_own_growth
 from src.cluster.storage.history import History, Measurement, parse_history
 from src.models import Storage
 from tests.support.mcp_client import Patch

@@ -12,7 +12,7 @@ Proxmox does not show quotas, so a new one is inferred from the size. Known limi
   days, or the pool's weekly steps for a week.
 """
 
-from .history import History, Measurement
+from ..storage.history import History, Measurement
 from .recurrence import measure_rate_of_weekly_steps
 from .series import measure_largest_fall
 

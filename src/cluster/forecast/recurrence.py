@@ -9,7 +9,7 @@ from statistics import median
 from typing import NamedTuple
 
 from ...text.times import DAY, HOUR, WEEK
-from .history import History
+from ..storage.history import History
 from .series import find_lasting_peak, find_past_usages
 
 MIN_RISE_RATIO = 0.2  # of the largest rise; the guests' slow growth does not repeat a copy

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...text.times import HOUR
-from .history import History, Measurement
+from ..storage.history import History, Measurement
 from .series import find_past_usages
 
 MAX_ROW_AGE = 8 * HOUR  # on Proxmox VE 8, the last row with figures can be two steps of 3 h old

@@ -2,7 +2,7 @@
 
 from ...models import PastUsage
 from ...text.times import DAY, WEEK
-from .history import History, Measurement
+from ..storage.history import History, Measurement
 
 STEADY_CHANGE_RATIO = 0.01  # of a storage's size, within a week
 STEADY_RANGE_RATIO = 0.05  # of its size; a backup comes before the pruning that frees its space

@@ -7,7 +7,7 @@ speed-up can take a few days to show, and a large daily swing can pass for one.
 
 from ...models import FULL
 from ...text.times import DAY, HOUR, WEEK
-from .history import History, Measurement
+from ..storage.history import History, Measurement
 from .series import measure_largest_fall
 from .trends import STEADY_CHANGE_RATIO
 

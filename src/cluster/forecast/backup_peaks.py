@@ -21,9 +21,9 @@ from typing import NamedTuple
 from ...models import Storage
 from ...text.times import DAY, WEEK
 from ...transport.reader import ClusterReader
-from .history import History, build_history_endpoint, fetch_history
+from ..storage.history import History, build_history_endpoint, fetch_history
+from ..storage.shared_space import get_free_space, is_same_file_system
 from .series import measure_largest_fall
-from .shared_space import get_free_space, is_same_file_system
 
 MONTH_OF_MAXIMA = "month&cf=MAX"
 MIN_USAGE_RATIO = 0.5

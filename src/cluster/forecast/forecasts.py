@@ -11,16 +11,16 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...transport.reader import ClusterReader
-from .backup_peaks import BackupPeak, fetch_peaks, find_peak_candidates, prefetch_maxima
-from .growth import FORECAST_NOTICE_DAYS, Growth
-from .history import (
+from ..storage.history import (
     History,
     build_history_endpoint,
     fetch_history,
     get_current_measurement,
 )
+from ..storage.shared_space import fetch_sharers, is_same_file_system, list_possible_sharers
+from .backup_peaks import BackupPeak, fetch_peaks, find_peak_candidates, prefetch_maxima
+from .growth import FORECAST_NOTICE_DAYS, Growth
 from .outlook import Outlook, build_outlook
-from .shared_space import fetch_sharers, is_same_file_system, list_possible_sharers
 from .surges import Surge
 from .trends import classify_usage_trend, select_last_week, summarize_past_usage
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 
 from ...text.times import DAY
-from .history import History
+from ..storage.history import History
 
 
 def find_past_usages(history: History, days_ago: Sequence[float]) -> list[float]:

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...text.times import DAY, HOUR, WEEK
+from ..storage.history import History, Measurement, get_current_measurement
 from .free_space import restate_loss_as_usage
 from .growth import Growth, calculate_days_left, find_loss, find_own_growth
-from .history import History, Measurement, get_current_measurement
 from .series import find_lasting_peak, find_past_usages
 from .surges import Surge, find_surge
 

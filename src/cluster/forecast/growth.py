@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from ...models import Storage
 from ...text.times import DAY, WEEK
+from ..storage.history import History, Measurement
 from .cycles import is_harmless_cycle, measure_weekly_fall
 from .free_space import restate_loss_as_usage
-from .history import History, Measurement
 from .recurrence import (
     DAYS,
     HOURS,

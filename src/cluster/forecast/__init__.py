@@ -1,0 +1,1 @@
+"""When each storage will be full, or else how its usage has changed."""
