@@ -1,4 +1,4 @@
-"""When each storage will be full, or else how its usage has changed.
+"""Fetch the storages' histories, and choose the date or trend that each storage shows.
 
 Each storage's history gives an `Outlook`. Of the storages that share their free space, the earliest
 date counts for all, unless it is distant and the recent loss of one of them contradicts it. The
@@ -77,20 +77,20 @@ def fetch_forecasts(
     weeks = [fetch_history(reader, s) if _needs_forecast(s, storages) else [] for s in storages]
     candidates = list(find_peak_candidates(storages, weeks))
     prefetch_maxima(reader, candidates)
-    outlooks = [
+    from_week = [
         build_outlook(storage, week, [], reader.now)
         for storage, week in zip(storages, weeks, strict=True)
     ]
-    to_check = filter(needs_month, outlooks)
+    to_check = filter(needs_month, from_week)
     reader.prefetch(*(build_history_endpoint(outlook.storage, "month") for outlook in to_check))
-    outlooks = [
+    with_month = [
         _fetch_with_month(reader, outlook.storage, week) if needs_month(outlook) else outlook
-        for outlook, week in zip(outlooks, weeks, strict=True)
+        for outlook, week in zip(from_week, weeks, strict=True)
     ]
-    outlooks = [o if has_shown_date(o) else o._replace(growth=None) for o in outlooks]
+    with_shown_dates = [o if has_shown_date(o) else o._replace(growth=None) for o in with_month]
     forecasts = [
-        _fetch_forecast(reader, outlook, week, outlooks)
-        for outlook, week in zip(outlooks, weeks, strict=True)
+        _fetch_forecast(reader, outlook, week, with_shown_dates)
+        for outlook, week in zip(with_shown_dates, weeks, strict=True)
     ]
     for peak in fetch_peaks(reader, candidates):
         sharers = fetch_sharers(reader, peak.storage, storages)

@@ -1,1 +1,1 @@
-"""Storages: their status, space, past and growth, and the pools, disks and servers behind them."""
+"""Storages: their status, space and past, and the pools, disks and servers behind them."""
