@@ -18,7 +18,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from ...cluster.ceph.storages import CEPH_TYPES
-from ...cluster.disks.disks import ZFS_POOLS, ZfsPoolUsage, fetch_nearly_full_zfs_pools
+from ...cluster.disks.disks import (
+    ZFS_POOLS,
+    ZfsPoolUsage,
+    fetch_nearly_full_zfs_pools,
+    fetch_zfs_pool_usages,
+)
 from ...cluster.forecast.backup_peaks import BackupPeak
 from ...cluster.forecast.forecasts import Forecast
 from ...cluster.forecast.surges import Surge
@@ -63,6 +68,7 @@ from .shortages import Shortage, fetch_shortages
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
 MAX_MACHINES_LISTED = 3
+EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below its storage's usage
 NO_GUEST_DISKS = "It holds no guest disks."
 UNREADABLE_STORAGE_ADVICE = (
     "Its status could not be read, so check that its server or disk works before using it."
@@ -173,9 +179,27 @@ def _build_storage_finding(
         *_describe_forecast(shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
         *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group, forecast)),
+        *_explain_emptier_pool(context.reader, group),
         _explain_next_step(context, shortage, all_storages),
     ]
     return Finding(severity, " ".join(sentences), storages=storages)
+
+
+def _explain_emptier_pool(reader: ClusterReader, group: list[Storage]) -> Iterator[str]:
+    """Give the allocation of a ZFS pool that is much emptier than its nearly full storage."""
+    first = group[0]
+    zfs_storage = _find_zfs_storage(group)
+    if not (zfs_storage and first.is_full):
+        return
+    name = fetch_zfs_pool_name(reader, zfs_storage, group)
+    for pool in fetch_zfs_pool_usages(reader, first.nodes):
+        is_known = pool.name == name and pool.fullness > 0  # 0 stands for missing figures
+        if is_known and 100 * first.fullness - 100 * pool.fullness > EMPTIER_POOL_POINTS:
+            yield (
+                f"ZFS pool {quote(name)} itself is {format_percent(pool.fullness)} allocated: "
+                f"the storage's {format_percent(first.fullness)} also reflects reservations and "
+                "quotas."
+            )
 
 
 def _explain_next_step(

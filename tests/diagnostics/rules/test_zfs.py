@@ -193,6 +193,32 @@ def test_a_pool_that_thick_disks_fill_keeps_the_warning_of_its_storage(list_prob
     assert "will have no room (reserved disks can still write). Largest disks" in problem
 
 
+@pytest.mark.parametrize("call", [*CALLS_ABOUT_THE_HOST, {"name": "201"}], ids=str)
+def test_a_storage_that_thick_disks_fill_gives_the_allocation_of_its_pool(list_problems, call):
+    (problem,) = list_problems("full-by-reservations", **call)
+    assert problem.endswith(
+        'ZFS pool "tank" itself is 3% allocated: the storage\'s 95% also reflects reservations '
+        "and quotas. Run zfs list -o space on pve to see what uses the space."
+    )
+
+
+@pytest.mark.parametrize(("percent", "is_given"), [(10, True), (72, True), (73, False)])
+def test_the_allocation_is_given_if_it_is_over_20_points_lower(list_problems, percent, is_given):
+    overrides = set_space("tank", 93 * GIB, 7 * GIB), allocate("tank", percent)
+    (problem,) = list_problems("healthy", *overrides)
+    assert problem.startswith('WARNING: Storage "tank" on pve is 93% full')
+    assert problem.count("allocated") == is_given
+
+
+@pytest.mark.parametrize(
+    "override", [lose(POOLS), lose("/storage"), set_row(POOLS, "name", "tank", alloc=None)]
+)
+def test_an_unknown_allocation_is_not_given(list_problems, override):
+    (problem,) = list_problems("full-by-reservations", override)
+    assert problem.startswith('WARNING: Storage "tank" on pve is 95% full')
+    assert "allocated" not in problem
+
+
 def test_storages_that_share_a_reserved_pool_give_one_warning(list_problems):
     free = 85 << 20
     (problem,) = list_problems("full-by-reservations", set_space("backup", 10 * free, free))
