@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+import requests
 
 from tests.support.changing_cluster import new_client
 from tests.support.outcomes import Outcome
@@ -50,6 +51,24 @@ def test_a_reboot_with_a_slow_task_list_ends_in_time(monkeypatch, seconds):
     )
     assert not answer.is_error
     assert replay.clock.now <= 50.1
+
+
+def test_a_shutdown_that_cuts_the_connection_names_that_possibility(monkeypatch):
+    send = Replay.send
+
+    def send_through_the_guest(replay, request, *, timeout):
+        if replay.posts:
+            raise requests.ConnectionError
+        return send(replay, request, timeout=timeout)
+
+    monkeypatch.setattr(Replay, "send", send_through_the_guest)
+    arguments = {"vm_id": 100, "node": "pve1"}
+    scenario = Scenario("", load_recording("vm-shutdown"), "stop_machine", arguments)
+    answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
+    assert "the outcome is unknown: the machine's status could not be read." in answer.text
+    assert "the connection to Proxmox may be lost" in answer.text
+    assert replay.clock.now <= 50.1
+    assert len(replay.posts) == 1
 
 
 def test_no_action_is_sent_if_the_checks_leave_too_little_time_for_its_response(monkeypatch):
