@@ -64,6 +64,16 @@ def test_by_default_the_demo_shows_five_examples_and_mentions_the_rest(
     assert "--all" in capfd.readouterr().out
 
 
+def test_an_error_that_is_not_intended_fails_the_demo(monkeypatch, capfd, patience):
+    """The second call is meant to fail, but for another reason."""
+    intended = next(example for example in demo.MORE_EXAMPLES if example.intended_error)
+    wrong_id = intended._replace(arguments={"vm_id": 999, "node": "pve1"})
+    monkeypatch.setattr(demo, "DEFAULT_EXAMPLES", [wrong_id._replace(intended_error=""), wrong_id])
+    with pytest.raises(SystemExit, match="2 of 2 calls had an unintended error"):
+        demo.main(serve=False)
+    assert "This error is intended" not in capfd.readouterr().out
+
+
 @pytest.mark.parametrize("clock", ["02:59", "03:00", "03:30", "03:59", "04:00", "05:00"])
 def test_the_slow_night_has_its_peak_in_the_hours_around_it(clock, monkeypatch, patience):
     now = datetime.fromisoformat(f"2027-01-05T{clock}:30+01:00").timestamp()

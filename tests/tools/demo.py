@@ -25,12 +25,16 @@ from tests.tools.demo_cluster import PEAK_END_HOUR, DemoCluster, load_time_zone
 
 
 class Example(NamedTuple):
-    """A question and its tool call. If the call is meant to fail, `intended_error` says why."""
+    """A question and its tool call.
+
+    If the call is meant to fail, `intended_error` says why, and the error has the `error_phrase`.
+    """
 
     question: str
     tool: str
     arguments: dict[str, Any]
     intended_error: str = ""
+    error_phrase: str = ""
 
 
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
@@ -64,12 +68,14 @@ MORE_EXAMPLES = [
         "start_machine",
         {"vm_id": 102} | PVE1,
         intended_error="the VM's storage is offline",
+        error_phrase="is not online",
     ),
     Example(
         "Shut down the old Windows VM.",
         "stop_machine",
         {"vm_id": 105} | PVE1,
         intended_error="the guest ignores shutdown requests",
+        error_phrase="powerdown failed",
     ),
     Example("Then cut its power.", "stop_machine", {"vm_id": 105} | PVE1 | {"force": True}),
     Example("Reboot the DNS server.", "reboot_machine", {"vm_id": 200} | PVE1),
@@ -78,6 +84,7 @@ MORE_EXAMPLES = [
         "reboot_machine",
         {"vm_id": 108} | PVE1,
         intended_error="the VM is paused",
+        error_phrase="is paused",
     ),
     Example("How full is the storage, and are the disks healthy?", "list_storage", {}),
 ]
@@ -101,18 +108,27 @@ def choose_examples(now: float, show_all: bool) -> list[Example]:
 
 
 async def run_calls(server: StdioServerParameters, examples: list[Example]) -> None:
-    """Make the example calls, using the protocol version of desktop clients."""
+    """Make the example calls, using the protocol version of desktop clients.
+
+    Exits with status 1 after the last call if an error was not intended.
+    """
+    failures = 0
     print("Each example has your question (#), the assistant's tool call (>) and the result.")
     async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
-        for question, tool, arguments, intended_error in examples:
+        for question, tool, arguments, intended_error, error_phrase in examples:
             formatted = ", ".join(
                 f"{name}={json.dumps(value)}" for name, value in arguments.items()
             )
             print(f"\n# {question}\n> {tool}({formatted})", flush=True)
             result = await client.call_tool(tool, arguments)
-            if result.is_error and intended_error:
+            text = result.content[0].text
+            if result.is_error and intended_error and error_phrase in text:
                 print(f"(This error is intended: {intended_error}.)")
-            print("ERROR: " * bool(result.is_error) + result.content[0].text)
+            elif result.is_error:
+                failures += 1
+            print("ERROR: " * bool(result.is_error) + text)
+    if failures:
+        sys.exit(f"\nThe demo failed: {failures} of {len(examples)} calls had an unintended error.")
 
 
 def build_client_config_entry(environ: dict[str, str]) -> dict[str, Any]:
