@@ -8,9 +8,12 @@ Known limits:
 
 - The free space must have fallen in each of the last three weeks, so a clean-up or an enlargement
   can hide the date for that long.
-- The swing is the smallest of three weeks, so the date is some days late if the archive varies.
-- The date can stay for 8 days after the large guest has left the job, and for two weeks after the
-  growth has stopped.
+- The date can be well over a week late. A maximum is a minute's average, so it misses the top of
+  the peak, and the swing is the smallest of three weeks, although the archive may grow or vary.
+- The date can be missing on the day before a backup fails, as it often is with keep-last=1 to 3.
+  The storage must be half full, and the swing must be a quarter of the free space.
+- The date can stay for 8 days after the guest with the largest archive has left the job, and for
+  two weeks after the growth has stopped.
 - In the week after a clean-up, the date can return while a backup is written.
 """
 
