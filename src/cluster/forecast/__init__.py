@@ -13,15 +13,15 @@ The input is a storage's RRD data, from `storage/history`. Read the modules in t
 
 - date: the whole days until the free space runs out, as in `Storage.full_in_days`.
 - week, month: the RRD rows of that timeframe. They hold averages, unless they are called maxima.
-- peak: the highest usage in a period.
+- peak: the highest usage in a period. A backup's peak recurs with each run of its job.
 - rise: the increase of the peak from one period to the next.
-- growth: rises that recur, unlike that of a single copy.
-- step: a large part of a week's rise that comes within one day, as from a weekly job.
+- growth: rises that recur, unlike that of a single copy. A `Growth` can also stand for a surge.
+- weekly step: a large part of a week's rise that comes within one day, as from a weekly job.
 - loss: a fall of the free space, whether the storage or other data in its pool took it.
 - rate, pace: growth per day, in bytes and as a fraction of today's free space.
 - surge: two days in a row that each took more space than is free now.
 - cycle: usage that rises, and falls back at least once a week, as with fstrim.
-- swing: the space that a recurring peak takes and gives back.
+- swing: the space that a backup's peak takes and gives back.
 - room: the space that is still free at such a peak.
 - sharer: another storage that uses the same free space (`storage/shared_space`).
 - outlook: the evidence for and against one storage's date, before its sharers are considered.
