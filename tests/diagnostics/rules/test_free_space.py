@@ -61,6 +61,13 @@ def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
     )
 
 
+def test_a_storage_that_is_not_nearly_full_omits_the_allocation_of_its_pool(replay, step):
+    answer = replay(*fill_rpool(step, grow_nightly(20, 170)), allocate("rpool", 10))
+    (problem,) = list_space_problems(answer)
+    assert problem.startswith('NOTICE: Storage "local-zfs" on pve is 74% full')
+    assert "allocated" not in problem
+
+
 def test_the_storages_of_a_pool_show_the_same_date(replay, step):
     answer = replay(*fill_rpool(step, grow_nightly(20, 170)), tool="list_storage")
     assert find_dates(answer) == {9}

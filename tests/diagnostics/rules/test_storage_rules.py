@@ -293,6 +293,14 @@ def test_a_full_pool_does_not_take_in_the_shortage_of_its_namesake_on_another_no
     assert storage.startswith('WARNING: Storage "vms" on pve2 is 95% full')
 
 
+def test_a_full_storage_gives_only_the_allocation_of_the_pool_on_its_own_node(ask):
+    reserved = set_row("/nodes/pve2/storage", "storage", "vms", used=95 << 30, total=100 << 30)
+    layouts = *add_zfs_layout("pve1", 30, 5), *add_zfs_layout("pve2", 10, 5)
+    (problem,) = ask(*layouts, reserved).data["attention"]
+    assert 'ZFS pool "rpool" itself is 10% allocated' in problem
+    assert "30%" not in problem
+
+
 def test_storages_share_a_pool_only_on_their_own_node(monkeypatch):
     layouts = *add_zfs_layout("pve1", 10, 5), *add_zfs_layout("pve2", 10, 5)
     _, storages = call_list_storage(monkeypatch, *layouts)
