@@ -74,6 +74,29 @@ def test_an_error_that_is_not_intended_fails_the_demo(monkeypatch, capfd, patien
     assert "This error is intended" not in capfd.readouterr().out
 
 
+def test_the_demo_names_the_cause_if_the_server_cannot_start(monkeypatch, tmp_path):
+    (tmp_path / "dotenv.py").write_text("raise ImportError('this release is broken')")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with pytest.raises(SystemExit, match=r"(?s)the server exited.*ImportError: this release is"):
+        demo.main(serve=False)
+
+
+def test_a_rule_that_raises_fails_the_demo(monkeypatch, capfd, patience):
+    build_entry = demo.build_client_config_entry
+    script = (
+        f"import sys; sys.path.insert(0, {str(ROOT)!r}); "
+        "from src.diagnostics.rules import machines; del machines.group_by; "
+        "from src.server import main; main()"
+    )
+    monkeypatch.setattr(
+        demo, "build_client_config_entry", lambda env: build_entry(env) | {"args": ["-c", script]}
+    )
+    monkeypatch.setattr(demo, "DEFAULT_EXAMPLES", [demo.Example("Which?", "list_machines", {})])
+    with pytest.raises(SystemExit, match=r"(?s)1 of 1 calls had .*NameError: name 'group_by'"):
+        demo.main(serve=False)
+    assert "ERROR: " not in capfd.readouterr().out
+
+
 @pytest.mark.parametrize("clock", ["02:59", "03:00", "03:30", "03:59", "04:00", "05:00"])
 def test_the_slow_night_has_its_peak_in_the_hours_around_it(clock, monkeypatch, patience):
     now = datetime.fromisoformat(f"2027-01-05T{clock}:30+01:00").timestamp()

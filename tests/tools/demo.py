@@ -13,13 +13,15 @@ from base64 import b64encode
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from subprocess import DEVNULL
-from typing import Any, NamedTuple
+from tempfile import TemporaryFile
+from typing import Any, NamedTuple, TextIO
 
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters, stdio_client
+from mcp.shared.exceptions import ConnectionClosedError
 
 from tests.support.cluster import serve_cluster
+from tests.support.outcomes import CRASH_MESSAGES
 from tests.support.process import ROOT
 from tests.tools.demo_cluster import PEAK_END_HOUR, DemoCluster, load_time_zone
 
@@ -89,6 +91,7 @@ MORE_EXAMPLES = [
     Example("How full is the storage, and are the disks healthy?", "list_storage", {}),
 ]
 
+MAX_LOG_LINES = 40  # enough for a traceback and the power actions after it
 MORE_EXAMPLES_HINT = (
     f"Add --all for {len(MORE_EXAMPLES)} more examples, or --serve to ask your own."
 )
@@ -107,28 +110,44 @@ def choose_examples(now: float, show_all: bool) -> list[Example]:
     return [SLOW_NIGHT_YESTERDAY if example is SLOW_NIGHT else example for example in examples]
 
 
+async def run_example(client: Client, example: Example) -> bool:
+    """Print an example with its answer. Return False if it had an error that is not intended."""
+    arguments = (f"{name}={json.dumps(value)}" for name, value in example.arguments.items())
+    print(f"\n# {example.question}\n> {example.tool}({', '.join(arguments)})", flush=True)
+    result = await client.call_tool(example.tool, example.arguments)
+    text = result.content[0].text
+    is_intended = result.is_error and example.intended_error and example.error_phrase in text
+    if is_intended:
+        print(f"(This error is intended: {example.intended_error}.)")
+    print("ERROR: " * bool(result.is_error) + text, flush=True)
+    if any(message in text for message in CRASH_MESSAGES):  # a rule can raise in a successful call
+        return False
+    return bool(is_intended) or not result.is_error
+
+
 async def run_calls(server: StdioServerParameters, examples: list[Example]) -> None:
     """Make the example calls, using the protocol version of desktop clients.
 
-    Exits with status 1 after the last call if an error was not intended.
+    Exits with status 1 and the end of the server's log if the server exits, or after the last
+    call if an error was not intended.
     """
-    failures = 0
     print("Each example has your question (#), the assistant's tool call (>) and the result.")
-    async with Client(stdio_client(server, DEVNULL), mode="legacy") as client:
-        for question, tool, arguments, intended_error, error_phrase in examples:
-            formatted = ", ".join(
-                f"{name}={json.dumps(value)}" for name, value in arguments.items()
-            )
-            print(f"\n# {question}\n> {tool}({formatted})", flush=True)
-            result = await client.call_tool(tool, arguments)
-            text = result.content[0].text
-            if result.is_error and intended_error and error_phrase in text:
-                print(f"(This error is intended: {intended_error}.)")
-            elif result.is_error:
-                failures += 1
-            print("ERROR: " * bool(result.is_error) + text)
-    if failures:
-        sys.exit(f"\nThe demo failed: {failures} of {len(examples)} calls had an unintended error.")
+    problem = ""
+    with TemporaryFile("w+", errors="replace") as log:
+        try:
+            async with Client(stdio_client(server, log), mode="legacy") as client:
+                successes = [await run_example(client, example) for example in examples]
+            if failures := successes.count(False):
+                problem = f"{failures} of {len(examples)} calls had an unintended error"
+        except* ConnectionClosedError:
+            problem = "the server exited"
+        if problem:
+            sys.exit(f"\nThe demo failed: {problem}. The server's log ends with:\n{read_end(log)}")
+
+
+def read_end(log: TextIO) -> str:
+    log.seek(0)
+    return "\n".join(log.read().splitlines()[-MAX_LOG_LINES:])
 
 
 def build_client_config_entry(environ: dict[str, str]) -> dict[str, Any]:
