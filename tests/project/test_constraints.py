@@ -10,7 +10,7 @@ from packaging.markers import Marker
 from packaging.requirements import Requirement
 
 from tests.support.process import ROOT
-from tests.tools import constraints
+from tests.tools import bundle, constraints
 from tests.tools.constraints import (
     FIRST_UNTESTED_PYTHON,
     ON_TESTED_PYTHON,
@@ -78,6 +78,22 @@ def test_a_newer_python_gets_no_bound():
     assert select_applicable(lines, python_version=FIRST_UNTESTED_PYTHON) == ["setuptools"]
 
 
+def test_the_plain_dependencies_are_only_the_four_and_the_bounds_are_an_extra():
+    """A program that imports the package must be able to choose the indirect dependencies."""
+    dynamic = tomllib.loads(PYPROJECT.read_text())["tool"]["setuptools"]["dynamic"]
+    files = dynamic["dependencies"]["file"]
+    names = [parse_name(line) for file in files for line in read_requirements(ROOT / file)]
+    assert names == ["mcp", "proxmoxer", "requests", "python-dotenv"]
+    assert dynamic["optional-dependencies"] == {"tested": {"file": ["src/constraints.txt"]}}
+
+
+@pytest.mark.parametrize("python", ["3.11", FIRST_UNTESTED_PYTHON])
+@pytest.mark.parametrize("system", ["win32", "darwin", "linux"])
+def test_the_extra_adds_a_time_zone_database_only_on_windows(system, python):
+    lines = select_applicable(SERVER_BOUNDS, python_version=python, sys_platform=system)
+    assert ("tzdata" in map(parse_name, lines)) == (system == "win32")
+
+
 @pytest.mark.parametrize(
     ("system", "machine", "has_wheel"),
     [
@@ -102,6 +118,17 @@ def test_pip_installs_the_requirements_with_the_bounds(name):
     assert "-c src/constraints.txt" in command
 
 
+@pytest.mark.parametrize("start", ['"--from",', "pipx install --force", "pip install"])
+def test_the_readme_installs_the_package_with_the_bounds(start):
+    """With spaces around the @, a command that has lost its quotes would install from PyPI."""
+    assert f'{start} "mcp-proxmox[tested]@git+ADDRESS"' in (ROOT / "README.md").read_text()
+
+
+def test_the_bundle_runs_with_the_bounds():
+    arguments = bundle.build_manifest()["server"]["mcp_config"]["args"]
+    assert arguments[:3] == ["run", "--extra", "tested"]
+
+
 def test_the_demo_and_the_tests_are_installed_with_the_bounds():
     lines = (ROOT / "tests/requirements-demo.txt").read_text().splitlines()
     assert {"-c ../src/constraints.txt", "-c constraints.txt"} <= set(lines)
@@ -119,6 +146,7 @@ def test_a_renewal_writes_upper_bounds_for_only_the_indirect_dependencies(monkey
         f"pydantic<=9.1; {ON_TESTED_PYTHON}",
         f"pywin32<=900; {ON_TESTED_PYTHON} and (sys_platform == 'win32')",
         *constraints.WHEEL_BOUNDS,
+        constraints.TIME_ZONE_DATA,
     ]
     assert read_requirements(constraints.TEST_CONSTRAINTS) == [f"pluggy<=9.2; {ON_TESTED_PYTHON}"]
     assert f'"setuptools<=900; {ON_TESTED_PYTHON}"' in constraints.PYPROJECT.read_text()

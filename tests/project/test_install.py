@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.support.mcp_client import Patch
-from tests.tools import bundle, install
+from tests.tools import install
 
 
 @pytest.mark.parametrize("is_missing", [False, True])
@@ -24,9 +24,6 @@ def test_the_installer_prints_a_message_only_if_a_package_is_missing(
     assert call.call_count == (3 if is_missing else 1)
 
 
-def test_the_bundle_and_the_demo_add_a_time_zone_database_only_on_windows() -> None:
-    config = bundle.build_manifest()["server"]["mcp_config"]
-    run, *arguments = config["args"]
-    assert config["platform_overrides"]["win32"]["args"] == [run, "--with", "tzdata", *arguments]
+def test_the_demo_adds_a_time_zone_database_only_on_windows() -> None:
     requirements = (install.PROJECT / "tests/requirements-demo.txt").read_text()
     assert re.search(r'(?m)^tzdata==\S+; sys_platform == "win32"$', requirements)

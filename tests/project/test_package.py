@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import sys
 import tarfile
@@ -111,6 +112,14 @@ def broken_releases(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
         monkeypatch.setenv("UV_PYTHON", sys.executable)
 
 
+def read_uvx_command(repository: Path, folder: Path) -> list[str]:
+    """Return the command in the README's configuration for uvx, with its placeholders filled in."""
+    texts = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "README.md").read_text())
+    (text,) = (text for text in texts if '"uvx"' in text)
+    text = text.replace("/path/to", str(folder)).replace("ADDRESS", f"file://{repository}")
+    return [UVX, *json.loads(text)["mcpServers"]["proxmox"]["args"]]
+
+
 @pytest.mark.usefixtures("broken_releases")
 def test_uvx_runs_the_newest_commit_with_the_tested_dependencies(
     repository: Path, sample_cluster: Cluster, fakepve_cafile: str, tmp_path: Path
@@ -121,8 +130,7 @@ def test_uvx_runs_the_newest_commit_with_the_tested_dependencies(
     settings["PROXMOX_URL"] += f", {settings['PROXMOX_URL']}"
     lines = "".join(f"{name}={value}\n" for name, value in settings.items())
     (folder / ".env").write_text(lines, "utf-8-sig")  # as Windows saves it, with a BOM
-    address = f"git+file://{repository}"
-    command = [UVX, "--directory", str(folder), "--from", address, "mcp-proxmox"]
+    command = read_uvx_command(repository, folder)
     assert "All checks passed." in check_output([*command, "--check"], text=True)
     assert len(exercise_server(command, tmp_path, {})) == 6
     append_comment(repository / "src/diagnostics/rules/ha.py")
@@ -153,6 +161,7 @@ def unpacked_bundle(tmp_path: Path) -> Path:
     return folder
 
 
+@pytest.mark.usefixtures("broken_releases")
 def test_the_bundle_runs_with_the_values_from_its_settings_form(
     unpacked_bundle: Path,
     configured: dict[str, str],
@@ -174,8 +183,8 @@ def test_the_bundle_runs_with_the_values_from_its_settings_form(
     for name in configured:
         monkeypatch.delenv(name)
     uv = str(Path(UVX).with_name(config["command"]))
-    check_call([uv, "sync", "--quiet", "--directory", str(unpacked_bundle)])  # slow, so do it first
     command = [uv, *config["args"]]
+    check_call([*command, "--version"])  # the installation is slow, so do it first
     assert exercise_server(command, unpacked_bundle.parent, config["env"]) == [
         t["name"] for t in manifest["tools"]
     ]

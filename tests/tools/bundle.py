@@ -54,7 +54,7 @@ def build_manifest() -> dict[str, Any]:
         "description": "Send the machines' notes to the assistant, with any passwords in them.",
         "default": False,
     }
-    arguments = ["--directory", "${__dirname}", "src/server.py"]
+    arguments = ["run", "--extra", "tested", "--directory", "${__dirname}", "src/server.py"]
     arguments += ["--read-only=${user_config.read_only}", "--notes=${user_config.notes}"]
     tools = asyncio.run(server.mcp.list_tools())
     return {
@@ -69,9 +69,7 @@ def build_manifest() -> dict[str, Any]:
             "entry_point": "src/server.py",
             "mcp_config": {
                 "command": "uv",
-                "args": ["run", *arguments],
-                # Windows has no time zone database that Python can use.
-                "platform_overrides": {"win32": {"args": ["run", "--with", "tzdata", *arguments]}},
+                "args": arguments,
                 "env": {name: f"${{user_config.{name.lower()}}}" for name in SETTINGS_FORM_FIELDS},
             },
         },

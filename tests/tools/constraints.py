@@ -27,6 +27,8 @@ WHEEL_BOUNDS = [
         "sys_platform == 'win32' and platform_machine == 'x86'",
     )
 ]
+# Windows has no time zone database that Python can use. The data must stay current, so no bound.
+TIME_ZONE_DATA = "tzdata; sys_platform == 'win32'"
 
 SERVER_REQUIREMENTS = PROJECT / "requirements.txt"
 SERVER_CONSTRAINTS = PROJECT / "src/constraints.txt"
@@ -68,7 +70,7 @@ def resolve(requirements: list[str]) -> list[str]:
 def format_bound(version: str) -> str:
     """Turn a line from `resolve` into an upper bound.
 
-    The line's marker must stay, because the package has the server's bounds as dependencies.
+    The line's marker must stay, because the extra `tested` installs what the server's bounds name.
     """
     pin, _, marker = version.partition(" ; ")
     bound = f"{pin.replace('==', '<=')}; {ON_TESTED_PYTHON}"
@@ -103,7 +105,7 @@ def main() -> None:
     test_versions = [version for version in all_versions if version not in server_versions]
     (setuptools,) = resolve(["setuptools"])
 
-    server_bounds = list_bounds(server_versions, server_pins) + WHEEL_BOUNDS
+    server_bounds = [*list_bounds(server_versions, server_pins), *WHEEL_BOUNDS, TIME_ZONE_DATA]
     write_constraints(SERVER_CONSTRAINTS, server_pins, server_bounds)
     write_constraints(TEST_CONSTRAINTS, test_pins, list_bounds(test_versions, test_pins))
     write_setuptools_bound(format_bound(setuptools))
