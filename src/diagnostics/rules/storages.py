@@ -196,9 +196,9 @@ def _explain_emptier_pool(reader: ClusterReader, group: list[Storage]) -> Iterat
         is_known = pool.name == name and pool.fullness > 0  # 0 stands for missing figures
         if is_known and 100 * first.fullness - 100 * pool.fullness > EMPTIER_POOL_POINTS:
             yield (
-                f"ZFS pool {quote(name)} itself is {format_percent(pool.fullness)} allocated: "
-                f"the storage's {format_percent(first.fullness)} also reflects reservations and "
-                "quotas."
+                f"ZFS pool {quote(name)} itself is {format_percent(pool.fullness)} allocated. "
+                "Reservations or quotas may explain why the storage is at "
+                f"{format_percent(first.fullness)}."
             )
 
 

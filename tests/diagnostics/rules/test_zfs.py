@@ -197,9 +197,16 @@ def test_a_pool_that_thick_disks_fill_keeps_the_warning_of_its_storage(list_prob
 def test_a_storage_that_thick_disks_fill_gives_the_allocation_of_its_pool(list_problems, call):
     (problem,) = list_problems("full-by-reservations", **call)
     assert problem.endswith(
-        'ZFS pool "tank" itself is 3% allocated: the storage\'s 95% also reflects reservations '
-        "and quotas. Run zfs list -o space on pve to see what uses the space."
+        'ZFS pool "tank" itself is 3% allocated. Reservations or quotas may explain why the '
+        "storage is at 95%. Run zfs list -o space on pve to see what uses the space."
     )
+
+
+def test_reservations_are_only_a_possible_cause_of_a_fuller_storage(list_problems):
+    """A pool's size includes a special vdev, which the storage cannot fill."""
+    overrides = set_space("tank", 95 * GIB, 5 * GIB), allocate("tank", 74)
+    (problem,) = list_problems("healthy", *overrides)
+    assert "74% allocated. Reservations or quotas may explain why the storage is at 95%." in problem
 
 
 @pytest.mark.parametrize(("percent", "is_given"), [(10, True), (72, True), (73, False)])
