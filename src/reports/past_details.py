@@ -100,13 +100,12 @@ def _probe_reported_by_rule(history: TaskHistory, machine: Machine, start: Task)
 def fetch_retention_details(selection: Selection) -> Details:
     """Find the retention of the jobs that back up the machines. A note describes each job."""
     details = Details()
-    machines = selection.without_templates
     if not selection.has_many_machines:
-        for machine in machines:
+        for machine in selection.without_templates:
             retentions = tuple(fetch_retentions(selection.reader, machine))
             details.update(machine, backup_retention=retentions)
     if selection.has_few_machines or selection.wants_details:
-        details.notes += explain_jobs_of_machines(selection.history, machines)
+        details.notes += explain_jobs_of_machines(selection.history, selection.shown)
     return details
 
 

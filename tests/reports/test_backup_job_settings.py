@@ -36,6 +36,19 @@ def test_a_long_list_names_the_machines_of_a_job_or_the_exceptions(ask, selectio
     assert f'Backup job "second"{scope}: ' in ask(job, tool="list_machines", details=True).text
 
 
+@pytest.mark.parametrize(
+    ("selection", "scope"),
+    [
+        ({"all": 1, "exclude": "100,101,900"}, " for all listed machines except 100, 101, 900"),
+        ({"all": 1, "exclude": "900"}, " for all listed machines except 900"),
+        ({"vmid": "100,900"}, " for 100, 900"),
+    ],
+)
+def test_the_scope_of_a_job_is_true_for_a_listed_template(ask, selection, scope):
+    job = add_backup_job(NOW - 2 * HOUR, id="second", **selection)
+    assert f'Backup job "second"{scope}: ' in ask(job, tool="list_machines", details=True).text
+
+
 @pytest.mark.parametrize("storage_type", ["pbs", "nfs"])
 @pytest.mark.parametrize("job", [{}, {"remove": 0}], ids=["on the storage", "on the job"])
 def test_only_a_backup_server_may_prune_by_itself(ask, storage_type, job):

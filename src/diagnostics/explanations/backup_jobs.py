@@ -39,13 +39,15 @@ def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]
     return lines
 
 
-def explain_jobs_of_machines(history: TaskHistory, machines: list[Machine]) -> list[str]:
+def explain_jobs_of_machines(history: TaskHistory, listed: list[Machine]) -> list[str]:
+    """Describe the jobs that cover a listed machine. Templates count only in a job's scope."""
     reader = history.reader
+    machines = [machine for machine in listed if not machine.template]
     failed_runs = _explain_failed_runs(history)
     lines = []
     for job in fetch_enabled_jobs(reader):
         if any(job_includes_machine(job, machine) for machine in machines):
-            scope = _format_scope(job, machines)
+            scope = _format_scope(job, listed)
             line = _format_job(job, explain_retention(reader, job, machines), scope)
             line += _explain_root_disks(reader, job, machines)
             lines.append(line + failed_runs.get(job["id"], ""))
