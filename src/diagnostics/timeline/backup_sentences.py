@@ -30,6 +30,7 @@ class MachineBackup(NamedTuple):
     entry: Entry
     is_complete: bool
     error: str
+    has_thaw_error: bool
 
 
 def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -39,7 +40,7 @@ def describe_backups(formatter: NameFormatter, group: EntryGroup) -> str:
     """
     first = group[0]
     results = [
-        MachineBackup(vm_id, entry, result.is_good, result.error)
+        MachineBackup(vm_id, entry, result.is_good, result.error, bool(result.thaw_error))
         for entry in group
         if entry.backup
         for vm_id, result in entry.backup.results.items()
@@ -68,19 +69,24 @@ def _describe_results(
         if successes:
             nodes = _format_nodes(formatter, group)
             text += f"; backed up{nodes}: {_format_machine_names(formatter, successes)}"
-        return text
+        return text + _format_failed_thaws(formatter, results)
     is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
     if is_large and group[0].is_backup_job and all(e.task and e.task.succeeded for e in group):
         return _describe_clean_runs(formatter, group)
     latest = "; this is the latest backup" if group[0].is_latest_backup else ""
-    return f"{actor} backed up {_format_backups(formatter, group, successes)}{latest}"
+    text = f"{actor} backed up {_format_backups(formatter, group, successes)}"
+    return text + _format_failed_thaws(formatter, results) + latest
+
+
+def _format_failed_thaws(formatter: NameFormatter, results: list[MachineBackup]) -> str:
+    failures = [result for result in results if result.has_thaw_error]
+    return f"; a thaw failed for {_format_machine_names(formatter, failures)}" if failures else ""
 
 
 def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
     """Describe tasks that ended with OK. A task does so even if it could not thaw a guest."""
     title = _format_backup_title(formatter, group)
-    has_thaw_error = any(entry.backup and entry.backup.has_thaw_error for entry in group)
-    outcome = "with at least one failed thaw" if has_thaw_error else "without errors"
+    outcome = "with at least one failed thaw" if group[0].has_thaw_error else "without errors"
     text = f"{title}{_format_storage(group)} ran {outcome}"
     if _format_run_count(group) and group[0].has_failed_runs:
         return f"{text} in these runs: {_format_runs(formatter, group)}"

@@ -107,7 +107,7 @@ def _fetch_groups(
     groups.sort(key=lambda group: _get_time_sort_key(group[0]))
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
     hidden = unlisted + _list_unconfirmed_steps(backups)
-    failed_jobs = [entry for entry in entries if entry.is_backup_job and entry.failed]
+    failed_jobs = [e for e in entries if e.is_backup_job and (e.failed or e.has_thaw_error)]
     for group in groups:
         first = group[0]
         first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)

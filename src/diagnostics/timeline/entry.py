@@ -61,7 +61,7 @@ class Entry:
         is_sample: The log of this entry was read in place of those of a long series of failures.
         is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         has_own_times: The times are those of the backups of a few selected machines.
-        has_failed_runs: Another line shows a failure of the same backup job since this run.
+        has_failed_runs: The same backup job has failed, or had a failed thaw, since this run began.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
@@ -112,6 +112,11 @@ class Entry:
     @property
     def failed(self) -> bool:
         return bool(self.error)
+
+    @property
+    def has_thaw_error(self) -> bool:
+        """Whether a backup's log shows a failed thaw. The task can still end with OK."""
+        return bool(self.backup and self.backup.has_thaw_error)
 
     @property
     def is_daily_failure(self) -> bool:

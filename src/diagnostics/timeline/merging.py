@@ -203,6 +203,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         task.type in HA_REQUEST_TYPES,
         bool(entry.request),
         error and normalize_error(error, entry.vm_id or entry.failed_vm_id),
+        entry.has_thaw_error,
         parent and (parent.type, parent.user, parent.node),
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,

@@ -11,6 +11,7 @@ from tests.support.backup_nights import (
     PVE2_BACKUP,
     STORAGE_DOWN_ERROR,
     add_failed_backup,
+    backup_log_path,
 )
 from tests.support.overrides import NODES
 from tests.support.periods import replay_everyday
@@ -26,6 +27,41 @@ def test_good_runs_are_listed_if_the_same_job_failed(ask_in_the_morning, storage
     ).text
     (line,) = [line for line in text.splitlines() if "ran without errors" in line]
     assert bool(re.search(r"in these runs: \w+ 20:00 \(on pve2\), \w+ 20:00\.$", line)) is is_marked
+
+
+THAW_ERROR = "ERROR: VM 100 qga command 'guest-fsfreeze-thaw' failed - got timeout"
+
+
+def add_week_with_a_failed_thaw(nights_ago, machines):
+    """Add seven nightly runs on two nodes. On pve1, one run cannot thaw VM 100."""
+
+    def override(recorded):
+        for start in range(LAST_NIGHT - 6 * DAY, LAST_NIGHT + 1, DAY):
+            add_backup_task(start, *machines)(recorded)
+            add_backup_task(start, 300, node="pve2")(recorded)
+        log = recorded["before"][backup_log_path(LAST_NIGHT - nights_ago * DAY)]["data"]
+        log[3:3] = [{"t": "INFO: issuing guest-agent 'fs-thaw' command"}, {"t": THAW_ERROR}]
+
+    return override
+
+
+@pytest.mark.parametrize(("nights_ago", "day"), [(0, "Thu"), (3, "Mon")])
+def test_a_failed_thaw_concerns_only_its_run_and_its_node(ask_in_the_morning, nights_ago, day):
+    week = add_week_with_a_failed_thaw(nights_ago, PVE1_MACHINES)
+    clean, failed = ask_in_the_morning(week, tool="list_infrastructure", since="7d").data["done"]
+    assert failed.startswith(f"{day} 20:00")
+    assert failed.endswith("ran with at least one failed thaw on pve1.")
+    assert "ran without errors in these runs: " in clean
+    assert f"{day} 20:00 (on pve2)" in clean
+
+
+@pytest.mark.parametrize("arguments", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
+def test_a_run_of_few_machines_names_the_one_whose_thaw_failed(ask_in_the_morning, arguments):
+    week = add_week_with_a_failed_thaw(0, (100, 101))
+    events = ask_in_the_morning(week, since="7d", **arguments).data["timeline"]
+    (event,) = (event for event in events if "thaw" in event["text"])
+    assert event["time"] == LAST_NIGHT
+    assert event["text"].endswith("; a thaw failed for VM 100 (db).")
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
