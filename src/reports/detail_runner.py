@@ -21,6 +21,7 @@ from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .address_conflicts import fetch_address_conflicts
+from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .machine_notes import fetch_machine_notes
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
@@ -41,6 +42,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_retention_details,
     machine_details.fetch_node_load,
     machine_details.fetch_guest_details,
+    fetch_mount_point_details,
     machine_details.fetch_config_details,
     fetch_machine_notes,
     machine_details.fetch_replication_details,

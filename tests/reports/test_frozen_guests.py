@@ -22,7 +22,10 @@ def test_a_vm_that_may_be_frozen_is_named_but_not_asked(monkeypatch, lock, call)
         "and disk usage are not requested while it is locked."
     )
     assert (note in notes) is not is_asked
-    assert "agent" not in " ".join(notes)
+    about_agents = [note for note in notes if "agent" in note]
+    # By default, an agent that is asked lists no file systems.
+    assert all(note.endswith("responds, but does not report it.") for note in about_agents)
+    assert ("VM 100" in " ".join(about_agents)) is (is_asked and call != {"name": "10.9.9.9"})
 
 
 def test_a_container_keeps_its_addresses_during_a_backup(ask):

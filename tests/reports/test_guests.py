@@ -20,6 +20,7 @@ from tests.support.mcp_client import Call, Patch
 from tests.support.overrides import (
     ETHERNET,
     Override,
+    build_file_system,
     build_interface,
     set_guest_agent_data,
     set_response,
@@ -29,7 +30,6 @@ from tests.support.overrides import (
 from tests.support.periods import replay_everyday
 from tests.support.process import wait_for
 from tests.support.random_values import HYPOTHESIS_SETTINGS, UNUSUAL_TEXT
-from tests.support.replay import Row
 from tests.support.scenarios import NOW, Scenario, healthy_recording, healthy_scenario
 from tests.support.tasks import HOUR, add_task
 from tests.support.transcripts import assert_golden, run_scenario
@@ -37,15 +37,6 @@ from tests.support.transcripts import assert_golden, run_scenario
 GIB = 1 << 30
 INTERFACES_PATH = "/nodes/{}/qemu/{}/agent/network-get-interfaces"
 NO_VM_MONITOR = "Permission check failed (/vms/100, VM.Monitor)"
-
-
-def build_file_system(
-    mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: int = 100
-) -> Row:
-    """Return a file system row in the format of the QEMU guest agent. `total` is in GiB."""
-    used = total * GIB * percent // 100
-    sizes = {"total-bytes": total * GIB, "used-bytes": used}
-    return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
 
 
 def build_list_machines_scenario(title: str, *overrides: Override, **arguments: str) -> Scenario:

@@ -151,6 +151,15 @@ def build_interface(name: str, *addresses: str) -> Row:
     return {"name": name, "ip-addresses": [{"ip-address": entry} for entry in addresses]}
 
 
+def build_file_system(
+    mountpoint: str, percent: int, kind: str = "ext4", name: str = "", total: float = 100
+) -> Row:
+    """Return a file system row in the format of the QEMU guest agent. `total` is in GiB."""
+    size = int(total * 1024**3)
+    sizes = {"total-bytes": size, "used-bytes": size * percent // 100}
+    return {"name": name or mountpoint, "mountpoint": mountpoint, "type": kind} | sizes
+
+
 def set_vm_disks(machine: str, *storages: str, node: str = "pve1") -> Override:
     """Give a running VM one disk on each of the storages. Example of `machine`: "qemu/100"."""
     disks = {f"scsi{n}": f"{name}:vm-disk-{n},size=32G" for n, name in enumerate(storages)}

@@ -25,7 +25,9 @@ INTERNAL_INTERFACE_PATTERN = re.compile(
     r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
-READ_ONLY_FILE_SYSTEMS = ("cdfs", "erofs", "iso9660", "squashfs", "udf")  # always 100% full
+READ_ONLY_FILE_SYSTEMS = ("cd9660", "cdfs", "erofs", "iso9660", "squashfs", "udf")
+PSEUDO_FILE_SYSTEMS = ("devfs", "fdescfs", "linprocfs", "linsysfs", "procfs")  # of FreeBSD
+ALWAYS_FULL_FILE_SYSTEMS = READ_ONLY_FILE_SYSTEMS + PSEUDO_FILE_SYSTEMS
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
 AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
@@ -111,7 +113,7 @@ def has_answered(response: tuple[str, ...] | ProxmoxError) -> bool:
 def fetch_file_systems(
     reader: ClusterReader, vms: Iterable[Machine]
 ) -> dict[int, list[FileSystem]]:
-    """Return the file systems of VMs, by vm_id.
+    """Return the file systems of VMs, by vm_id. Failed requests are omitted.
 
     Pass only VMs whose guest agents have just responded. An unresponsive agent blocks one of the
     node's three pvedaemon workers for seconds.
@@ -126,8 +128,9 @@ def fetch_file_systems(
         for vm in vms
     }
     return {
-        vm_id: [] if isinstance(response, ProxmoxError) else response
+        vm_id: response
         for vm_id, response in reader.fetch_many(endpoints).items()
+        if not isinstance(response, ProxmoxError)
     }
 
 
@@ -160,7 +163,7 @@ def parse_file_systems(file_systems: object) -> list[FileSystem]:
     """Parse a guest agent's get-fsinfo response into the VM's writable file systems.
 
     A device with several mount points is listed once, under the shortest path. Old guest agents
-    report no sizes, so their file systems are omitted.
+    report no sizes, so their file systems are omitted. A refusal gives an empty list.
     """
     by_device: dict[str, FileSystem] = {}
     for row in sorted(
@@ -169,8 +172,8 @@ def parse_file_systems(file_systems: object) -> list[FileSystem]:
         mountpoint = sanitize(row.get("mountpoint"), 80)
         used = parse_int(row.get("used-bytes"))
         total = parse_int(row.get("total-bytes"))
-        is_read_only = str(row.get("type")).lower() in READ_ONLY_FILE_SYSTEMS
-        if is_read_only or mountpoint == WINDOWS_RESERVED_PARTITION:
+        is_always_full = str(row.get("type")).lower() in ALWAYS_FULL_FILE_SYSTEMS
+        if is_always_full or mountpoint == WINDOWS_RESERVED_PARTITION:
             continue
         if used is not None and total:
             device = str(row.get("name") or mountpoint)

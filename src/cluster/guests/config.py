@@ -94,6 +94,7 @@ class Device(NamedTuple):
     is_mapping: bool = False  # see Datacenter > Resource Mappings; other nodes may have it too
     is_optional: bool = False  # the guest also starts if it is missing
     serial: str = ""  # a disk's option `serial`
+    size: int | None = None  # of a disk as configured, in bytes
 
     @property
     def label(self) -> str:
@@ -160,6 +161,7 @@ class GuestConfig(NamedTuple):
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
     bind_mounts: list[BindMount]
+    has_mount_points: bool  # mp0 and so on, whether volumes, directories or devices
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
     ostype: str  # "" if not set. Examples: win11, l26, debian
     is_unprivileged: bool  # only a container can be
@@ -188,6 +190,13 @@ class GuestConfig(NamedTuple):
     @property
     def disks(self) -> list[Volume]:
         return [volume for volume in self.volumes if volume.kind is VolumeKind.DISK]
+
+    @property
+    def disk_size(self) -> int:
+        """The total size of the disks in bytes, including those that are passed through."""
+        passed_through = [device for device in self.devices if device.kind is DeviceKind.DISK]
+        sizes = [disk.size for disk in self.disks] + [disk.size for disk in passed_through]
+        return sum(filter(None, sizes))
 
     @property
     def required_storages(self) -> set[str]:
@@ -262,6 +271,7 @@ def parse_config(config: Row) -> GuestConfig:
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         bind_mounts=_parse_bind_mounts(config, lxc_mounts),
+        has_mount_points=any(resource.prefix == "mp" for resource in resources),
         device_options={r.name: r.option for r in resources if r.prefix == "dev"},
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
         is_unprivileged=_is_unprivileged(config),
@@ -309,7 +319,8 @@ def _parse_device(resource: _Resource) -> Device | None:
         return Device(DeviceKind.CD_DRIVE, name)
     is_directory = resource.prefix == "mp" and not name.startswith("/dev/")
     kind = DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK
-    return Device(kind, name, serial=resource.properties.get("serial", ""))
+    serial = resource.properties.get("serial", "")
+    return Device(kind, name, serial=serial, size=_parse_volume_size(resource.properties))
 
 
 def is_bind_mount(option: str, source: str) -> bool:

@@ -1,0 +1,255 @@
+"""Test what the lists say about the file systems inside guests, and about those they cannot see."""
+
+import pytest
+
+from tests.support.faults import delay_response
+from tests.support.overrides import (
+    ETHERNET,
+    build_file_system,
+    set_guest_agent_data,
+    set_response,
+)
+from tests.support.periods import list_section
+from tests.support.scenarios import NOW
+from tests.support.tasks import add_task
+
+FSINFO = "/nodes/pve1/qemu/100/agent/get-fsinfo"
+NEXT_STEP = "At 100%, the guest's writes fail. Check inside the guest what uses the space."
+UNKNOWN = (
+    "File system usage is unknown for VM 100 (web): the guest agent responds, but does not report "
+    "it."
+)
+FULL_ROOT = build_file_system("/", 97, total=30)
+HEALTHY_ROOT = build_file_system("/", 40, total=30)
+FULL_DATA = build_file_system("/mnt/media", 99, "xfs", total=500)
+EFI_PARTITION = build_file_system("/boot/efi", 1, "vfat", total=0.5)
+RESIZE_TASK = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
+RESIZE = add_task(RESIZE_TASK | {"user": "ops@pve", "starttime": NOW - 60, "endtime": NOW - 60}, [])
+
+
+def set_vm(reply, disk_sizes=(32,), vm_id=100, **options):
+    """Set a VM's reply to get-fsinfo, and the sizes of its disks in GiB."""
+    disks = {f"scsi{n}": f"local:vm-disk-{n},size={size}G" for n, size in enumerate(disk_sizes)}
+
+    def override(recorded):
+        set_guest_agent_data(vm_id, [ETHERNET], reply)(recorded)
+        set_response(f"/nodes/pve1/qemu/{vm_id}/config?current=1", disks | options)(recorded)
+
+    return override
+
+
+def add_mount_point(value, container="pve1/lxc/200"):
+    config = {"rootfs": "local:root,size=8G", "mp0": value}
+    return set_response(f"/nodes/{container}/config?current=1", config)
+
+
+@pytest.fixture
+def look_up(ask):
+    """Provide a function that returns the problems of machines, and the notes on file systems."""
+
+    def look_up(*overrides, **arguments):
+        answer = ask(*overrides, tool="list_machines", **arguments or {"name": "100"})
+        problems = list_section(answer, "Problems")
+        notes = [note for note in list_section(answer, "Notes") if "file system" in note.lower()]
+        assert {*problems, *notes} <= set(answer.data["notes"])
+        return problems, notes
+
+    return look_up
+
+
+@pytest.mark.parametrize("arguments", [{"name": "100"}, {"details": True}], ids=str)
+@pytest.mark.parametrize(
+    ("root", "others", "usages"),
+    [
+        ("/", [FULL_DATA], '2 nearly full file systems: "/" at 97%, "/mnt/media" at 99%'),
+        (
+            "C:\\",
+            [build_file_system("D:\\", 99, "NTFS")],
+            '2 nearly full file systems: "C:\\" at 97%, "D:\\" at 99%',
+        ),
+        (
+            "/",
+            [build_file_system("/var/lib/docker", 90), build_file_system("/srv", 89), FULL_DATA],
+            '3 nearly full file systems: "/" at 97%, "/mnt/media" at 99%, "/var/lib/docker" at 90%',
+        ),
+    ],
+)
+def test_every_full_file_system_is_in_one_warning(look_up, root, others, usages, arguments):
+    problems, _ = look_up(set_vm([*others, build_file_system(root, 97)]), **arguments)
+    assert problems == [f"WARNING: VM 100 (web) on pve1 has {usages}. {NEXT_STEP}"]
+
+
+def test_the_root_is_never_cut_off(look_up):
+    data = [build_file_system(f"/mnt/{n}", 99) for n in range(12)]
+    (problem,), _ = look_up(set_vm([*data, FULL_ROOT]))
+    assert 'has 13 nearly full file systems: "/" at 97%, ' in problem
+    assert "and 3 more." in problem
+
+
+def test_the_fields_have_the_root_and_the_fullest_file_system(ask):
+    answer = ask(set_vm([FULL_DATA, FULL_ROOT]), tool="list_machines", name="100")
+    (vm,) = answer.data["machines"]
+    assert vm["fullest_disk"]["mountpoint"] == "/mnt/media"
+    assert vm["disk_used"] == FULL_ROOT["used-bytes"]
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        [build_file_system(path, 95, "btrfs", "sda2", 31) for path in ("/var", "/home", "/")],
+        [HEALTHY_ROOT, *(build_file_system(f"/mnt/disk{n}", 95) for n in range(6))],
+        [HEALTHY_ROOT, build_file_system("/boot", 95, total=1)],
+    ],
+    ids=["subvolumes", "six data disks", "boot"],
+)
+def test_a_vm_gets_one_warning(look_up, reply):
+    (problem,), notes = look_up(set_vm(reply))
+    assert problem.endswith(NEXT_STEP)
+    assert not notes
+
+
+def test_vms_with_only_a_full_root_share_a_warning(look_up):
+    vms = set_vm([FULL_ROOT]), set_vm([FULL_ROOT, EFI_PARTITION], vm_id=112)
+    (problem,), _ = look_up(*vms, name="100 112")
+    assert "2 machines on pve1 have a nearly full root disk: VM 100 (web) at 97%, VM 112" in problem
+
+
+HARMLESS_REPLIES = {
+    "Ubuntu with snaps and its default LVM": [
+        build_file_system("/snap/core24/1", 100, "squashfs", total=0.1),
+        build_file_system("/boot", 20, total=1.9),
+        build_file_system("/", 40, total=14),
+    ],
+    "Home Assistant OS": [
+        build_file_system("/var/lib/docker", 34, name="sda8", total=29),
+        build_file_system("/mnt/data", 34, name="sda8", total=29),
+        build_file_system("/", 100, "erofs", total=0.2),
+    ],
+    "Windows": [
+        build_file_system("C:\\", 60, "NTFS", total=31),
+        build_file_system("System Reserved", 95, "NTFS", total=0.6),
+        build_file_system("E:\\", 100, "CDFS", total=0.7),
+        build_file_system("F:\\", 100, "UDF", total=5),
+    ],
+}
+
+
+@pytest.mark.parametrize("system", HARMLESS_REPLIES)
+def test_a_healthy_guest_gets_no_finding_and_no_note(look_up, system):
+    assert look_up(set_vm(HARMLESS_REPLIES[system])) == ([], [])
+
+
+@pytest.mark.parametrize("kind", ["devfs", "cd9660", "fdescfs", "procfs", "linprocfs", "linsysfs"])
+def test_a_file_system_of_freebsd_that_is_always_full_is_no_problem(look_up, kind):
+    assert look_up(set_vm([HEALTHY_ROOT, build_file_system("/mnt", 100, kind)])) == ([], [])
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        [],
+        [{"name": "sda1", "mountpoint": "/", "type": "ext4"}],
+        {"error": {"class": "CommandNotFound"}},
+    ],
+    ids=["nothing", "no sizes", "a refusal"],
+)
+def test_the_usage_is_unknown_if_the_agent_reports_none(look_up, reply):
+    assert look_up(set_vm(reply)) == ([], [UNKNOWN])
+
+
+def test_a_late_reply_is_not_an_empty_one(ask):
+    answer = ask(set_vm([FULL_ROOT]), delay_response(FSINFO, 5), tool="list_machines", name="100")
+    assert "file systems of VMs on pve1: no response in time" in answer.text
+    assert UNKNOWN not in answer.text
+
+
+@pytest.mark.parametrize("arguments", [{"name": "100"}, {"details": True}], ids=str)
+@pytest.mark.parametrize(
+    ("vm", "coverage"),
+    [
+        (set_vm([EFI_PARTITION]), "512.0 MiB of 32.0 GiB"),
+        (set_vm([HEALTHY_ROOT], (32, 500)), "30.0 GiB of 532.0 GiB"),
+        (set_vm([HEALTHY_ROOT], scsi1="/dev/disk/by-id/ata-1,size=4T"), "30.0 GiB of 4.0 TiB"),
+    ],
+    ids=["root on ZFS", "data on ZFS, or a spare disk", "ZFS on a passed-through disk"],
+)
+def test_a_note_says_if_the_file_systems_cover_little_of_the_disks(
+    look_up, vm, coverage, arguments
+):
+    problems, notes = look_up(vm, **arguments)
+    assert not problems
+    assert notes[-1] == (
+        "The file systems that the guest agent lists cover little of the VM's disk space: "
+        f"{coverage} in VM 100 (web). The rest is not checked. It may be unused, or hold a file "
+        "system that the agent omits, such as ZFS."
+    )
+
+
+@pytest.mark.parametrize(("disk_size", "has_note"), [(120, False), (121, True)])
+def test_a_quarter_of_the_disks_is_enough(look_up, disk_size, has_note):
+    _, notes = look_up(set_vm([HEALTHY_ROOT], [disk_size]))
+    assert bool(notes) is has_note
+
+
+def test_a_full_file_system_is_reported_without_the_configuration(look_up):
+    lost = set_response("/nodes/pve1/qemu/100/config?current=1", None, 500)
+    problems, notes = look_up(set_vm([FULL_ROOT], [500]), lost)
+    assert problems == [f"WARNING: The root disk of VM 100 (web) on pve1 is 97% full. {NEXT_STEP}"]
+    assert not notes
+
+
+@pytest.mark.parametrize("disk_sizes", [[64], [32, 32]], ids=["its only disk", "another disk"])
+def test_extending_a_partition_is_advised_only_if_its_disk_has_room(look_up, disk_sizes):
+    (_, advice), _ = look_up(set_vm([FULL_ROOT], disk_sizes), RESIZE)
+    assert advice == (
+        'WARNING: VM 100 (web) had a disk enlarged, but "/" is still full. The file systems that '
+        "its guest agent lists cover 30.0 GiB of 64.0 GiB of disk space. Check inside the guest "
+        "whether the disk that holds a full file system has unallocated space. If so, extend the "
+        "partition and the file system."
+    )
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        (set_vm([FULL_ROOT]), RESIZE),
+        (set_vm([FULL_ROOT], [64]),),
+        (set_vm([HEALTHY_ROOT], [64]), RESIZE),
+    ],
+    ids=["already extended", "no resize", "not full"],
+)
+def test_other_states_get_no_advice_to_extend(look_up, state):
+    problems, _ = look_up(*state)
+    assert "extend" not in " ".join(problems).lower()
+
+
+@pytest.mark.parametrize("source", ["local:200/vm-200-disk-1.raw", "/srv/media", "/dev/sdb1"])
+def test_the_details_of_a_container_say_that_its_mount_points_are_not_checked(ask, source):
+    answer = ask(add_mount_point(f"{source},mp=/data"), tool="list_machines", name="200")
+    note = (
+        "The usage of mount points is not checked for CT 200 (ct): Proxmox reports only a "
+        "container's root disk."
+    )
+    assert note in answer.text
+    assert note in answer.data["notes"]
+
+
+def test_one_note_on_mount_points_serves_a_whole_list(ask):
+    volume = "local:data,mp=/data,size=8G"
+    mounts = add_mount_point(volume), add_mount_point(volume, "pve3/lxc/402")
+    text = ask(*mounts, tool="list_machines", details=True).text
+    assert text.count("mount points") == 1
+    assert "mount points is not checked for CT 200 (ct), CT 402 " in text
+
+
+def test_a_container_without_mount_points_gets_no_note(ask):
+    assert "mount points" not in ask(tool="list_machines", name="200").text
+
+
+def test_the_overview_names_what_it_does_not_check_inside_guests(ask):
+    not_seen = ask().data["not_seen"]
+    assert "disk usage of containers' mount points" in not_seen
+    assert (
+        "disk usage inside VMs: use list_machines with details=true, for up to 100 machines at a "
+        "time"
+    ) in not_seen
