@@ -80,7 +80,9 @@ def _describe_results(
 
 def _format_failed_thaws(formatter: NameFormatter, results: list[MachineBackup]) -> str:
     failures = [result for result in results if result.has_thaw_error]
-    return f"; a thaw failed for {_format_machine_names(formatter, failures)}" if failures else ""
+    if not failures:
+        return ""
+    return f"; the file systems of {_format_machine_names(formatter, failures)} failed to thaw"
 
 
 def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:

@@ -172,7 +172,8 @@ class Entry:
         if self.task is None or isinstance(self.type, InferredEvent):
             return Importance.LOSS if self.type in NODE_OUTAGE_TYPES else Importance.DISRUPTION
         importance = Importance.ROUTINE if self.is_idle else self.task.type_info.importance
-        return max(importance, Importance.DISRUPTION) if self.failed else importance
+        has_error = self.failed or self.has_thaw_error
+        return max(importance, Importance.DISRUPTION) if has_error else importance
 
     @property
     def rank(self) -> Importance:

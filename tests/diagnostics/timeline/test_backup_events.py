@@ -16,7 +16,7 @@ from tests.support.backup_nights import (
 from tests.support.overrides import NODES
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
-from tests.support.tasks import DAY, HOUR, add_backup_task
+from tests.support.tasks import DAY, HOUR, add_backup_task, add_task
 
 
 @pytest.mark.parametrize(("storage", "is_marked"), [("nas", True), ("usb", False)])
@@ -61,7 +61,33 @@ def test_a_run_of_few_machines_names_the_one_whose_thaw_failed(ask_in_the_mornin
     events = ask_in_the_morning(week, since="7d", **arguments).data["timeline"]
     (event,) = (event for event in events if "thaw" in event["text"])
     assert event["time"] == LAST_NIGHT
-    assert event["text"].endswith("; a thaw failed for VM 100 (db).")
+    assert event["text"].endswith("; the file systems of VM 100 (db) failed to thaw.")
+
+
+def test_a_busy_timeline_keeps_a_failed_thaw(ask_in_the_morning):
+    resize = {"node": "pve1", "type": "resize", "id": "101", "status": "OK"}
+    changes = [
+        add_task(
+            resize
+            | {"upid": f"UPID:pve1:{time}", "user": f"{time}@pve"}
+            | {"starttime": time, "endtime": time},
+            [],
+        )
+        for time in range(LAST_NIGHT - 24 * HOUR, LAST_NIGHT, HOUR)
+    ]
+    week = add_week_with_a_failed_thaw(3, PVE1_MACHINES)
+    text = ask_in_the_morning(week, *changes, tool="list_infrastructure", since="7d").text
+    assert "Not listed: " in text
+    assert "at least one failed thaw on pve1" in text
+
+
+@pytest.mark.parametrize(("since", "has_note"), [("7d", False), ("30d", True)])
+def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(ask_in_the_morning, since, has_note):
+    week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
+    earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(8, 28)]
+    text = ask_in_the_morning(week, *earlier, tool="list_infrastructure", since=since).text
+    assert "at least one failed thaw on pve1" in text
+    assert ("a thaw may have failed in other runs too" in text) is has_note
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
