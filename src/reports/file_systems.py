@@ -2,7 +2,7 @@
 
 A guest agent does not list every file system: on Linux, it omits ZFS. Its list also does not show
 unused space, so an omitted file system, a spare disk and a partition that was not extended all look
-the same. Of a container, Proxmox reports only the root disk.
+the same. Of a container, the API reports only the root disk.
 """
 
 from collections.abc import Iterator
@@ -10,7 +10,12 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ..cluster.guests.agent import fetch_file_systems
-from ..cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ..cluster.guests.config import (
+    DeviceKind,
+    GuestConfig,
+    fetch_configs,
+    fetch_machines_with_configs,
+)
 from ..cluster.history.lifetimes import get_lifetime
 from ..diagnostics.rules.base import Finding, Severity
 from ..diagnostics.rules.machines import FULL_FILE_SYSTEM_NOTES, check_file_systems
@@ -28,11 +33,22 @@ LOW_COVERAGE_RATIO = 0.25
 
 
 class VmFileSystems(NamedTuple):
-    """The file systems that a VM's guest agent lists, and the size of the VM's disks."""
+    """The file systems that a VM's guest agent lists, and the VM's disks. Sizes are in bytes."""
 
     vm: Machine
     listed: list[FileSystem]  # never empty
-    disk_size: int  # in bytes, or 0 if unknown
+    config: GuestConfig | None  # without it, the disks' sizes count as 0
+
+    @property
+    def virtual_disk_size(self) -> int:
+        return sum(disk.size or 0 for disk in self.config.disks) if self.config else 0
+
+    @property
+    def disk_size(self) -> int:
+        """The size of the virtual disks and of those that are passed through."""
+        devices = self.config.devices if self.config else []
+        disks = (device for device in devices if device.kind is DeviceKind.DISK)
+        return self.virtual_disk_size + sum(disk.size or 0 for disk in disks)
 
     @property
     def listed_size(self) -> int:
@@ -44,16 +60,13 @@ class VmFileSystems(NamedTuple):
         full = [file_system for file_system in self.listed if file_system.fullness >= FULL]
         return sorted(full, key=lambda fs: (fs.mountpoint not in ROOT_MOUNTPOINTS, -fs.fullness))
 
-    def covers_less_than(self, ratio: float) -> bool:
-        return self.listed_size < ratio * self.disk_size
-
 
 def fetch_file_system_details(selection: Selection, vms: list[Machine]) -> Details:
     """Fetch the file systems of VMs whose guest agents have just responded."""
     responses = fetch_file_systems(selection.reader, vms)
     configs = fetch_configs(selection.reader, vms)
     guests = [
-        VmFileSystems(vm, listed, configs[vm.vm_id].disk_size if vm.vm_id in configs else 0)
+        VmFileSystems(vm, listed, configs.get(vm.vm_id))
         for vm in vms
         if (listed := responses.get(vm.vm_id))
     ]
@@ -95,19 +108,20 @@ def _check_full_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
 def _check_enlarged_disk(selection: Selection, guest: VmFileSystems) -> Iterator[Finding]:
     """Warn if a disk may have been enlarged without the full file system on it.
 
-    The task does not say which disk grew.
+    The task does not say which disk grew. Proxmox cannot resize a disk that is passed through.
     """
-    if not (guest.full and guest.covers_less_than(NORMAL_COVERAGE_RATIO)):
+    if not guest.full or guest.listed_size >= NORMAL_COVERAGE_RATIO * guest.virtual_disk_size:
         return
     tasks = get_lifetime(selection.history, guest.vm).current_tasks
     if any(task.type == "resize" and task.succeeded for task in tasks):
         names = join_truncated(quote(file_system.mountpoint) for file_system in guest.full)
         text = (
             f"{guest.vm.short} had a disk enlarged, but {names} {inflect(guest.full, 'is', 'are')} "
-            "still full. The file systems that its guest agent lists cover "
-            f"{_format_coverage(guest)} of disk space. Check inside the guest whether the disk "
-            "that holds a full file system has unallocated space. If so, extend the partition and "
-            "the file system."
+            f"nearly full. Its guest agent lists {format_bytes(guest.listed_size)} of file "
+            f"systems, and its virtual disks have {format_bytes(guest.virtual_disk_size)}. Check "
+            f"inside the guest whether {inflect(guest.full, names, 'one of those file systems')} "
+            "has room to grow on its disk. If so, extend the partition and the file system (with "
+            "LVM, also the volumes)."
         )
         yield Finding(Severity.WARNING, text)
 
@@ -121,33 +135,29 @@ def _describe_unknown_usage(vms: list[Machine]) -> Iterator[str]:
 
 
 def _describe_low_coverage(guests: list[VmFileSystems]) -> Iterator[str]:
+    """Name every such VM, because nothing else shows that its figures are incomplete."""
     coverages = [
-        f"{_format_coverage(guest)} in {guest.vm.short}"
+        f"{format_bytes(guest.listed_size)} of file systems on {format_bytes(guest.disk_size)} of "
+        f"disks in {guest.vm.short}"
         for guest in guests
-        if guest.covers_less_than(LOW_COVERAGE_RATIO)
+        if guest.listed_size < LOW_COVERAGE_RATIO * guest.disk_size
     ]
     if coverages:
         yield (
-            "The file systems that the guest agent lists cover little of the VM's disk space: "
-            f"{join_truncated(coverages)}. The rest is not checked. It may be unused, or hold a "
-            "file system that the agent omits, such as ZFS."
+            f"The guest agent lists only {', '.join(coverages)}. The rest of the disk space is not "
+            "checked. It may be unused, or hold a file system that the agent omits, such as ZFS."
         )
 
 
-def _format_coverage(guest: VmFileSystems) -> str:
-    """Each size has its own unit, or an EFI partition would be 0.0 of 4.0 TiB."""
-    return f"{format_bytes(guest.listed_size)} of {format_bytes(guest.disk_size)}"
-
-
 def fetch_mount_point_details(selection: Selection) -> Details:
-    """Name the running containers that have mount points, whose usage Proxmox does not report."""
+    """Name the running containers that have mount points, whose usage the API does not report."""
     running = [m for m in selection.live if m.type == "lxc" and m.status == "running"]
     configs = fetch_machines_with_configs(selection.reader, running)
     containers = [container for container, config in configs if config.has_mount_points]
     if not containers:
         return Details()
     note = (
-        f"The usage of mount points is not checked for {format_names_or_ids(containers)}: Proxmox "
-        "reports only a container's root disk."
+        f"Disk usage is not checked for the mount points of {format_names_or_ids(containers)}: the "
+        "Proxmox API reports only a container's root disk."
     )
     return Details(notes=[note])

@@ -23,6 +23,7 @@ FULL_ROOT = build_file_system("/", 97, total=30)
 HEALTHY_ROOT = build_file_system("/", 40, total=30)
 FULL_DATA = build_file_system("/mnt/media", 99, "xfs", total=500)
 EFI_PARTITION = build_file_system("/boot/efi", 1, "vfat", total=0.5)
+PASSED_THROUGH_DISK = "/dev/disk/by-id/ata-1,size=4T"
 RESIZE_TASK = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
 RESIZE = add_task(RESIZE_TASK | {"user": "ops@pve", "starttime": NOW - 60, "endtime": NOW - 60}, [])
 
@@ -167,9 +168,9 @@ def test_a_late_reply_is_not_an_empty_one(ask):
 @pytest.mark.parametrize(
     ("vm", "coverage"),
     [
-        (set_vm([EFI_PARTITION]), "512.0 MiB of 32.0 GiB"),
-        (set_vm([HEALTHY_ROOT], (32, 500)), "30.0 GiB of 532.0 GiB"),
-        (set_vm([HEALTHY_ROOT], scsi1="/dev/disk/by-id/ata-1,size=4T"), "30.0 GiB of 4.0 TiB"),
+        (set_vm([EFI_PARTITION]), "512.0 MiB of file systems on 32.0 GiB"),
+        (set_vm([HEALTHY_ROOT], (32, 500)), "30.0 GiB of file systems on 532.0 GiB"),
+        (set_vm([HEALTHY_ROOT], scsi1=PASSED_THROUGH_DISK), "30.0 GiB of file systems on 4.0 TiB"),
     ],
     ids=["root on ZFS", "data on ZFS, or a spare disk", "ZFS on a passed-through disk"],
 )
@@ -179,9 +180,9 @@ def test_a_note_says_if_the_file_systems_cover_little_of_the_disks(
     problems, notes = look_up(vm, **arguments)
     assert not problems
     assert notes[-1] == (
-        "The file systems that the guest agent lists cover little of the VM's disk space: "
-        f"{coverage} in VM 100 (web). The rest is not checked. It may be unused, or hold a file "
-        "system that the agent omits, such as ZFS."
+        f"The guest agent lists only {coverage} of disks in VM 100 (web). The rest of the disk "
+        "space is not checked. It may be unused, or hold a file system that the agent omits, such "
+        "as ZFS."
     )
 
 
@@ -202,10 +203,10 @@ def test_a_full_file_system_is_reported_without_the_configuration(look_up):
 def test_extending_a_partition_is_advised_only_if_its_disk_has_room(look_up, disk_sizes):
     (_, advice), _ = look_up(set_vm([FULL_ROOT], disk_sizes), RESIZE)
     assert advice == (
-        'WARNING: VM 100 (web) had a disk enlarged, but "/" is still full. The file systems that '
-        "its guest agent lists cover 30.0 GiB of 64.0 GiB of disk space. Check inside the guest "
-        "whether the disk that holds a full file system has unallocated space. If so, extend the "
-        "partition and the file system."
+        'WARNING: VM 100 (web) had a disk enlarged, but "/" is nearly full. Its guest agent lists '
+        "30.0 GiB of file systems, and its virtual disks have 64.0 GiB. Check inside the guest "
+        'whether "/" has room to grow on its disk. If so, extend the partition and the file system '
+        "(with LVM, also the volumes)."
     )
 
 
@@ -213,10 +214,11 @@ def test_extending_a_partition_is_advised_only_if_its_disk_has_room(look_up, dis
     "state",
     [
         (set_vm([FULL_ROOT]), RESIZE),
+        (set_vm([FULL_ROOT], scsi1=PASSED_THROUGH_DISK), RESIZE),
         (set_vm([FULL_ROOT], [64]),),
         (set_vm([HEALTHY_ROOT], [64]), RESIZE),
     ],
-    ids=["already extended", "no resize", "not full"],
+    ids=["already extended", "a passed-through disk", "no resize", "not full"],
 )
 def test_other_states_get_no_advice_to_extend(look_up, state):
     problems, _ = look_up(*state)
@@ -227,8 +229,8 @@ def test_other_states_get_no_advice_to_extend(look_up, state):
 def test_the_details_of_a_container_say_that_its_mount_points_are_not_checked(ask, source):
     answer = ask(add_mount_point(f"{source},mp=/data"), tool="list_machines", name="200")
     note = (
-        "The usage of mount points is not checked for CT 200 (ct): Proxmox reports only a "
-        "container's root disk."
+        "Disk usage is not checked for the mount points of CT 200 (ct): the Proxmox API reports "
+        "only a container's root disk."
     )
     assert note in answer.text
     assert note in answer.data["notes"]
@@ -239,7 +241,7 @@ def test_one_note_on_mount_points_serves_a_whole_list(ask):
     mounts = add_mount_point(volume), add_mount_point(volume, "pve3/lxc/402")
     text = ask(*mounts, tool="list_machines", details=True).text
     assert text.count("mount points") == 1
-    assert "mount points is not checked for CT 200 (ct), CT 402 " in text
+    assert "not checked for the mount points of CT 200 (ct), CT 402 " in text
 
 
 def test_a_container_without_mount_points_gets_no_note(ask):

@@ -192,13 +192,6 @@ class GuestConfig(NamedTuple):
         return [volume for volume in self.volumes if volume.kind is VolumeKind.DISK]
 
     @property
-    def disk_size(self) -> int:
-        """The total size of the disks in bytes, including those that are passed through."""
-        passed_through = [device for device in self.devices if device.kind is DeviceKind.DISK]
-        sizes = [disk.size for disk in self.disks] + [disk.size for disk in passed_through]
-        return sum(filter(None, sizes))
-
-    @property
     def required_storages(self) -> set[str]:
         """The storages that the machine needs in order to start, including ISO image storages."""
         return {volume.storage for volume in self.volumes if volume.kind is not VolumeKind.UNUSED}
