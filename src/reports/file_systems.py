@@ -144,7 +144,7 @@ def _describe_low_coverage(guests: list[VmFileSystems]) -> Iterator[str]:
     ]
     if coverages:
         yield (
-            f"The guest agent lists only {', '.join(coverages)}. The rest of the disk space is not "
+            f"The guest agent lists only {'; '.join(coverages)}. The rest of the disk space is not "
             "checked. It may be unused, or hold a file system that the agent omits, such as ZFS."
         )
 

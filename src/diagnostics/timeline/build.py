@@ -81,7 +81,7 @@ def fetch_timeline(
         *_describe_omissions(scope, unlisted),
         *_explain_missing_tasks(scope, oldest_time),
         *backup_notes,
-        *_describe_unchecked_thaws(entries),
+        *_describe_unchecked_thaws(scope, logs, entries),
     ]
     if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
         notes += _explain_rrd_gap(scope)
@@ -195,10 +195,11 @@ def _mark_latest_backup(
     return []
 
 
-def _describe_unchecked_thaws(entries: list[Entry]) -> list[str]:
+def _describe_unchecked_thaws(
+    scope: TimelineScope, logs: LogReader, entries: list[Entry]
+) -> list[str]:
     """Keep a failed thaw from looking like the only one. Only a backup's log shows it."""
-    has_unread_log = any(entry.type == "vzdump" and not entry.backup for entry in entries)
-    if has_unread_log and any(entry.has_thaw_error for entry in entries):
+    if any(entry.has_thaw_error for entry in entries) and logs.has_unread_backup_jobs(scope.start):
         return ["Some backup logs were not read, so a thaw may have failed in other runs too."]
     return []
 

@@ -81,12 +81,15 @@ def test_a_busy_timeline_keeps_a_failed_thaw(ask_in_the_morning):
     assert "at least one failed thaw on pve1" in text
 
 
+@pytest.mark.parametrize("arguments", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
 @pytest.mark.parametrize(("since", "has_note"), [("7d", False), ("30d", True)])
-def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(ask_in_the_morning, since, has_note):
+def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(
+    ask_in_the_morning, since, has_note, arguments
+):
     week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(8, 28)]
-    text = ask_in_the_morning(week, *earlier, tool="list_infrastructure", since=since).text
-    assert "at least one failed thaw on pve1" in text
+    text = ask_in_the_morning(week, *earlier, since=since, **arguments).text
+    assert re.search("at least one failed thaw on pve1|failed to thaw", text)
     assert ("a thaw may have failed in other runs too" in text) is has_note
 
 
