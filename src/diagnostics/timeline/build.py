@@ -199,9 +199,13 @@ def _describe_unchecked_thaws(
     scope: TimelineScope, logs: LogReader, entries: list[Entry]
 ) -> list[str]:
     """Keep a failed thaw from looking like the only one. Only a backup's log shows it."""
-    if any(entry.has_thaw_error for entry in entries) and logs.has_unread_backup_jobs(scope.start):
-        return ["Some backup logs were not read, so a thaw may have failed in other runs too."]
-    return []
+    if not any(entry.has_thaw_error for entry in entries):
+        return []
+    has_unread_log = any(entry.type == "vzdump" and not entry.backup for entry in entries)
+    if scope.vm_ids is not None and scope.include_routine_backups:
+        has_unread_log |= logs.has_unread_backup_jobs(scope.start)  # these have no entries
+    note = "Some backup logs were not read, so a thaw may have failed in other runs too."
+    return [note] if has_unread_log else []
 
 
 def _build_events(formatter: NameFormatter, groups: list[EntryGroup]) -> list[Event]:

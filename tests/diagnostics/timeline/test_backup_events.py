@@ -93,6 +93,20 @@ def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(
     assert ("a thaw may have failed in other runs too" in text) is has_note
 
 
+def test_the_unread_logs_of_another_node_give_no_note_on_thaws(ask_in_the_morning):
+    text = ask_in_the_morning(
+        add_week_with_a_failed_thaw(0, PVE1_MACHINES), node="pve1", since="2d"
+    ).text
+    assert "at least one failed thaw" in text
+    assert "other runs too" not in text
+
+
+def test_unread_backups_of_a_single_machine_give_the_note_on_thaws(ask_in_the_morning):
+    earlier = [add_backup_task(LAST_NIGHT - n * DAY, 100, id="100") for n in range(7, 29)]
+    week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
+    assert "other runs too" in ask_in_the_morning(week, *earlier, name="100", since="30d").text
+
+
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
     runs = add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
     (event,) = ask_in_the_morning(*runs, name="lab").data["timeline"]
