@@ -10,12 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ..cluster.guests.agent import fetch_file_systems
-from ..cluster.guests.config import (
-    DeviceKind,
-    GuestConfig,
-    fetch_configs,
-    fetch_machines_with_configs,
-)
+from ..cluster.guests.config import GuestConfig, fetch_configs, fetch_machines_with_configs
 from ..cluster.history.lifetimes import get_lifetime
 from ..diagnostics.rules.base import Finding, Severity
 from ..diagnostics.rules.machines import FULL_FILE_SYSTEM_NOTES, check_file_systems
@@ -47,8 +42,7 @@ class VmFileSystems(NamedTuple):
     def disk_size(self) -> int:
         """The size of the virtual disks and of those that are passed through."""
         devices = self.config.devices if self.config else []
-        disks = (device for device in devices if device.kind is DeviceKind.DISK)
-        return self.virtual_disk_size + sum(disk.size or 0 for disk in disks)
+        return self.virtual_disk_size + sum(device.size or 0 for device in devices)
 
     @property
     def listed_size(self) -> int:
@@ -91,7 +85,10 @@ def _record_usage(details: Details, guest: VmFileSystems) -> None:
 
 
 def _check_full_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
-    """Put each VM into one warning. VMs share it if each has only the same file system full."""
+    """Report the full file systems, with one warning for each VM.
+
+    VMs share a warning if their only full file system has the same mount point.
+    """
     yield from check_file_systems(
         [replace(guest.vm, fullest_disk=guest.full[0]) for guest in guests if len(guest.full) == 1]
     )
@@ -135,7 +132,10 @@ def _describe_unknown_usage(vms: list[Machine]) -> Iterator[str]:
 
 
 def _describe_low_coverage(guests: list[VmFileSystems]) -> Iterator[str]:
-    """Name every such VM, because nothing else shows that its figures are incomplete."""
+    """Name the VMs whose listed file systems cover little of their disks.
+
+    The list is not cut off, because nothing else shows that their figures are incomplete.
+    """
     coverages = [
         f"{format_bytes(guest.listed_size)} of file systems on {format_bytes(guest.disk_size)} of "
         f"disks in {guest.vm.short}"

@@ -142,10 +142,11 @@ async def run_calls(server: StdioServerParameters, examples: list[Example]) -> N
         except* ConnectionClosedError:
             problem = "the server exited"
         if problem:
-            sys.exit(f"\nThe demo failed: {problem}. The server's log ends with:\n{read_end(log)}")
+            tail = read_last_lines(log)
+            sys.exit(f"\nThe demo failed: {problem}. The server's log ends with:\n{tail}")
 
 
-def read_end(log: TextIO) -> str:
+def read_last_lines(log: TextIO) -> str:
     log.seek(0)
     return "\n".join(log.read().splitlines()[-MAX_LOG_LINES:])
 

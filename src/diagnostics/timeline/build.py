@@ -198,12 +198,13 @@ def _mark_latest_backup(
 def _describe_unchecked_thaws(
     scope: TimelineScope, logs: LogReader, entries: list[Entry]
 ) -> list[str]:
-    """Keep a failed thaw from looking like the only one. Only a backup's log shows it."""
+    """Return a note if a thaw has failed, and unread backup logs may hold more such failures."""
     if not any(entry.has_thaw_error for entry in entries):
         return []
     has_unread_log = any(entry.type == "vzdump" and not entry.backup for entry in entries)
+    # The timeline of selected machines has no entry for a job whose log was not read.
     if scope.vm_ids is not None and scope.include_routine_backups:
-        has_unread_log |= logs.has_unread_backup_jobs(scope.start)  # these have no entries
+        has_unread_log |= logs.has_unread_backup_jobs(scope.start)
     note = "Some backup logs were not read, so a thaw may have failed in other runs too."
     return [note] if has_unread_log else []
 
