@@ -49,6 +49,13 @@ def test_the_scope_of_a_job_is_true_for_a_listed_template(ask, selection, scope)
     assert f'Backup job "second"{scope}: ' in ask(job, tool="list_machines", details=True).text
 
 
+def test_a_job_that_covers_only_a_template_is_not_described(ask):
+    job = add_backup_job(NOW - 2 * HOUR, id="second", vmid="900")
+    text = ask(job, tool="list_machines", details=True).text
+    assert 'Backup job "backup-nightly": ' in text
+    assert 'Backup job "second"' not in text
+
+
 @pytest.mark.parametrize("storage_type", ["pbs", "nfs"])
 @pytest.mark.parametrize("job", [{}, {"remove": 0}], ids=["on the storage", "on the job"])
 def test_only_a_backup_server_may_prune_by_itself(ask, storage_type, job):

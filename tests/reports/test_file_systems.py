@@ -7,7 +7,9 @@ from tests.support.overrides import (
     ETHERNET,
     build_file_system,
     set_guest_agent_data,
+    set_resource,
     set_response,
+    set_row,
 )
 from tests.support.periods import list_section
 from tests.support.scenarios import NOW
@@ -24,8 +26,17 @@ HEALTHY_ROOT = build_file_system("/", 40, total=30)
 FULL_DATA = build_file_system("/mnt/media", 99, "xfs", total=500)
 EFI_PARTITION = build_file_system("/boot/efi", 1, "vfat", total=0.5)
 PASSED_THROUGH_DISK = "/dev/disk/by-id/ata-1,size=4T"
-RESIZE_TASK = {"upid": "UPID:pve1:1", "node": "pve1", "type": "resize", "id": "100", "status": "OK"}
-RESIZE = add_task(RESIZE_TASK | {"user": "ops@pve", "starttime": NOW - 60, "endtime": NOW - 60}, [])
+
+
+def add_vm_task(kind, seconds_ago=60, status="OK"):
+    """Add a finished task of VM 100."""
+    time = NOW - seconds_ago
+    task = {"upid": f"UPID:pve1:{time}:{kind}", "node": "pve1", "type": kind, "id": "100"}
+    task |= {"user": "ops@pve", "status": status, "starttime": time, "endtime": time}
+    return add_task(task, [])
+
+
+RESIZE = add_vm_task("resize")
 
 
 def set_vm(reply, disk_sizes=(32,), vm_id=100, **options):
@@ -217,12 +228,60 @@ def test_extending_a_partition_is_advised_only_if_its_disk_has_room(look_up, dis
         (set_vm([FULL_ROOT], scsi1=PASSED_THROUGH_DISK), RESIZE),
         (set_vm([FULL_ROOT], [64]),),
         (set_vm([HEALTHY_ROOT], [64]), RESIZE),
+        (set_vm([FULL_ROOT], [64]), add_vm_task("qmmove")),
+        (
+            set_vm([FULL_ROOT], [64]),
+            add_vm_task("resize", status="shrinking disks is not supported"),
+        ),
+        (set_vm([FULL_ROOT], [64]), RESIZE, add_vm_task("qmrestore", seconds_ago=30)),
     ],
-    ids=["already extended", "a passed-through disk", "no resize", "not full"],
+    ids=[
+        "already extended",
+        "a passed-through disk",
+        "no resize",
+        "not full",
+        "another task",
+        "a failed resize",
+        "restored since",
+    ],
 )
 def test_other_states_get_no_advice_to_extend(look_up, state):
     problems, _ = look_up(*state)
     assert "extend" not in " ".join(problems).lower()
+
+
+@pytest.mark.parametrize(("disk_size", "has_advice"), [(37, False), (38, True)])
+def test_a_disk_counts_as_filled_from_80_percent(look_up, disk_size, has_advice):
+    problems, _ = look_up(set_vm([FULL_ROOT], [disk_size]), RESIZE)
+    assert ("had a disk enlarged" in problems[-1]) is has_advice
+
+
+def test_the_advice_does_not_guess_which_full_file_system_can_grow(look_up):
+    (_, advice), _ = look_up(set_vm([FULL_DATA, FULL_ROOT], (32, 1000)), RESIZE)
+    assert 'but "/", "/mnt/media" are nearly full.' in advice
+    assert "whether one of those file systems has room to grow" in advice
+
+
+def test_the_note_on_coverage_names_every_vm(look_up):
+    vm_ids = range(500, 512)
+    overrides = []
+    for vm_id in vm_ids:
+        row = {"vmid": vm_id, "name": "zfs", "status": "running"}
+        overrides += [
+            set_resource(f"qemu/{vm_id}", type="qemu", node="pve1", **row),
+            set_row("/nodes/pve1/qemu", "vmid", vm_id, **row),
+            set_vm([EFI_PARTITION], vm_id=vm_id),
+        ]
+    _, (note,) = look_up(*overrides, name="zfs", details=True)
+    assert all(f"of disks in VM {vm_id} (zfs)" in note for vm_id in vm_ids)
+
+
+def test_a_stopped_container_gets_no_note_on_mount_points(ask):
+    config = {"rootfs": "local:root,size=8G", "mp0": "local:data,mp=/data,size=8G"}
+    override = set_response("/nodes/pve1/lxc/201/config", config)
+    text = ask(override, tool="list_machines", name="201").text
+    assert "mp0 8.0 GiB on local" in text
+    assert "mount points" not in text
 
 
 @pytest.mark.parametrize("source", ["local:200/vm-200-disk-1.raw", "/srv/media", "/dev/sdb1"])

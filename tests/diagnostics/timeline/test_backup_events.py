@@ -32,6 +32,16 @@ def test_good_runs_are_listed_if_the_same_job_failed(ask_in_the_morning, storage
 THAW_ERROR = "ERROR: VM 100 qga command 'guest-fsfreeze-thaw' failed - got timeout"
 
 
+def fail_thaw(start):
+    """Add a failed thaw of VM 100 to the log of the backup that began at `start` on pve1."""
+
+    def override(recorded):
+        log = recorded["before"][backup_log_path(start)]["data"]
+        log[3:3] = [{"t": "INFO: issuing guest-agent 'fs-thaw' command"}, {"t": THAW_ERROR}]
+
+    return override
+
+
 def add_week_with_a_failed_thaw(nights_ago, machines):
     """Add seven nightly runs on two nodes. On pve1, one run cannot thaw VM 100."""
 
@@ -39,8 +49,7 @@ def add_week_with_a_failed_thaw(nights_ago, machines):
         for start in range(LAST_NIGHT - 6 * DAY, LAST_NIGHT + 1, DAY):
             add_backup_task(start, *machines)(recorded)
             add_backup_task(start, 300, node="pve2")(recorded)
-        log = recorded["before"][backup_log_path(LAST_NIGHT - nights_ago * DAY)]["data"]
-        log[3:3] = [{"t": "INFO: issuing guest-agent 'fs-thaw' command"}, {"t": THAW_ERROR}]
+        fail_thaw(LAST_NIGHT - nights_ago * DAY)(recorded)
 
     return override
 
@@ -105,6 +114,31 @@ def test_unread_backups_of_a_single_machine_give_the_note_on_thaws(ask_in_the_mo
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, 100, id="100") for n in range(7, 29)]
     week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
     assert "other runs too" in ask_in_the_morning(week, *earlier, name="100", since="30d").text
+
+
+def test_unread_logs_give_no_note_without_a_failed_thaw(ask_in_the_morning):
+    runs = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(28)]
+    text = ask_in_the_morning(*runs, tool="list_infrastructure", since="30d").text
+    assert "ran without errors" in text
+    assert "thaw" not in text
+
+
+def test_the_jobs_that_a_list_omits_give_no_note_on_thaws(ask_in_the_morning):
+    start = LAST_NIGHT + HOUR
+    manual = add_backup_task(start, 100, id="100", by="user", options="100 --storage nas")
+    job = add_backup_task(LAST_NIGHT, *PVE1_MACHINES)
+    answer = ask_in_the_morning(job, manual, fail_thaw(start), status="running")
+    assert "failed to thaw" in str(answer.data["timeline"])
+    assert "other runs too" not in str(answer.data["notes"])
+
+
+def test_a_failed_run_also_names_a_failed_thaw(ask_in_the_morning):
+    run = add_backup_task(LAST_NIGHT, *PVE1_MACHINES, _101="no space")
+    (line,) = ask_in_the_morning(run, fail_thaw(LAST_NIGHT), tool="list_infrastructure").data[
+        "done"
+    ]
+    assert "failed to back up VM 101 (files)" in line
+    assert line.endswith("; the file systems of VM 100 (db) failed to thaw.")
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
