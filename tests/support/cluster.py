@@ -300,12 +300,12 @@ def add_fakepve_task(
 
 
 def populate_large_cluster(pve: FakePve, nodes: int, machines: int) -> None:
-    """Add this many nodes and machines. The last node is offline.
+    """Add this many nodes and machines. The last of several nodes is offline.
 
     The machines are distributed evenly over the nodes. On each node, every fourth is a container.
     """
     for n in range(1, nodes + 1):
-        pve.add_node(f"pve{n:02}", online=n < nodes)
+        pve.add_node(f"pve{n:02}", online=n < nodes or nodes == 1)
     del pve.nodes["pve1"]
     for n in range(machines):
         running = n % 5 < 3

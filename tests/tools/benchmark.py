@@ -36,7 +36,6 @@ CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machi
     (16, 400, "list_machines", {"name": "app-0016"}),
     (16, 400, "list_machines", {"name": "app-0003"}),  # stopped, so other guests are searched
     (16, 400, "list_machines", {"node": "pve01"}),
-    (16, 400, "list_storage", {}),
     (16, 10, "list_machines", {}),
 )
 # These take seconds. Only the 24 h period includes a peak.
@@ -169,18 +168,36 @@ def measure_call_times(checkouts: list[Path]) -> None:
             print_row(f"{call}, {nodes} nodes, {machines} machines", measure_times(runs))
 
 
+def measure_first_call(checkout: Path, environ: dict[str, str], tool: str) -> float:
+    with start_server(checkout, environ) as server:
+        server.request("tools/list")
+        return measure_time(partial(call_tool, server, tool))
+
+
+def measure_storage_times(checkouts: list[Path]) -> None:
+    """Time list_storage with an empty cache, and repeated at once."""
+    for nodes, machines in ((1, 25), (16, 400)):
+        with serve_in_subprocess(nodes, machines, LATENCY) as environ, ExitStack() as stack:
+            label = f"list_storage, {nodes} nodes, {machines} machines"
+            times = [
+                [measure_first_call(checkout, environ, "list_storage") for checkout in checkouts]
+                for _ in range(SLOW_CALL_ROUNDS)
+            ]
+            print_row(f"first {label}", times)
+            servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            runs = [partial(call_tool, server, "list_storage") for server in servers]
+            print_row(label, measure_times(runs))
+
+
 def measure_forgotten_machines(checkouts: list[Path]) -> None:
     """Time each server's first overview, because later ones find the configurations cached."""
-
-    def measure_first_overview(checkout: Path, environ: dict[str, str]) -> float:
-        with start_server(checkout, environ) as server:
-            server.request("tools/list")
-            return measure_time(partial(call_tool, server, "list_infrastructure"))
-
     for nodes in (16, 4):
         with serve_in_subprocess(nodes, 400, LATENCY, forgotten=100) as environ:
             times = [
-                [measure_first_overview(checkout, environ) for checkout in checkouts]
+                [
+                    measure_first_call(checkout, environ, "list_infrastructure")
+                    for checkout in checkouts
+                ]
                 for _ in range(SLOW_CALL_ROUNDS)
             ]
         print_row(f"first overview, {nodes} nodes, 100 of 400 without tasks", times)
@@ -229,5 +246,6 @@ def main() -> None:
     print_row("lines in src", [lines])
     measure_startup_times(checkouts)
     measure_call_times(checkouts)
+    measure_storage_times(checkouts)
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)

@@ -98,7 +98,7 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
 def build_cluster(
     nodes: int, machines: int, latency: float, with_rrd: bool = False, forgotten: int = 0
 ) -> Cluster:
-    """Return a cluster that adds `latency` seconds to each request. Its last node is offline.
+    """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
     `with_rrd` adds full-size RRD data. All machines are then running, to match that data.
     `forgotten` is the number of stopped machines that have no task.
