@@ -4,6 +4,11 @@ from dataclasses import replace
 from typing import Any
 
 from ..cluster.storage.storages import fetch_node_storages
+from ..diagnostics.rules.full_backup_targets import (
+    fetch_full_targets,
+    fetch_space_failures,
+    list_affected_storages,
+)
 from ..models import Node, ProxmoxError, Storage
 from ..transport.api import Api
 from ..transport.connection import READ_TIMEOUT
@@ -35,7 +40,8 @@ def look_up_storages(api: Api, node: str) -> list[Storage]:
         return [replace(storage, nodes=[node]) for storage in look_up_storages(api, name)]
     reader = _open_node_reader(api, node, FRESH_NODE_STORAGE)
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes == [node]]
-    return fetch_storages_with_details(reader, storages)
+    targets = fetch_full_targets(reader, storages, fetch_space_failures(reader))
+    return fetch_storages_with_details(reader, storages, list_affected_storages(targets))
 
 
 def _open_node_reader(api: Api, node: str, endpoint: Endpoint[Any]) -> ClusterReader:

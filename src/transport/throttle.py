@@ -16,7 +16,8 @@ MAX_CONCURRENT_REQUESTS = 2  # leaves one of a node's three pvedaemon workers fo
 # data is different: it comes from the node in the path.
 LOCALLY_SERVED_RRD_PATH = re.compile(r"nodes/[^/]+/((qemu|lxc)/\d+/)?rrddata")
 GUEST_PATH = re.compile(r"nodes/[^/]+/(qemu|lxc)/\d+/")
-RRD_QUEUE_NAME = "/rrddata"  # the other queues have the names of nodes
+TASK_LOG_PATH = re.compile(r"nodes/[^/]+/tasks/[^/]+/log")
+RRD_QUEUE_NAME = "/rrddata"  # the names of the other queues begin with that of a node
 # A timeout includes the wait in a queue, so the requests in a long queue get at least these.
 RRD_QUEUE_TIMEOUT = 20.0
 GUEST_QUEUE_TIMEOUT = 10.0
@@ -28,11 +29,14 @@ class Throttle:
     Attributes:
         shares_rrd_queue: Send all requests for the RRD data of nodes and guests through one queue.
         throttles_all_guest_requests: Throttle every request about a guest, per node.
+        has_log_queues: Give each node's task logs their own queue, so that logs that hang block no
+            other request. To keep a node's limit, the call must read the logs first.
     """
 
     def __init__(self) -> None:
         self.shares_rrd_queue = False
         self.throttles_all_guest_requests = False
+        self.has_log_queues = False
         self._thread_pools: dict[str, WorkerPool] = defaultdict(
             lambda: WorkerPool(MAX_CONCURRENT_REQUESTS, idle_timeout=0)
         )
@@ -54,4 +58,6 @@ class Throttle:
             timeout = max(timeout, GUEST_QUEUE_TIMEOUT)
         elif not endpoint.throttle_per_node:
             return None, timeout
+        if self.has_log_queues and TASK_LOG_PATH.match(path):
+            return self._thread_pools[f"{endpoint.node}/logs"], timeout
         return self._thread_pools[endpoint.node], timeout

@@ -85,10 +85,52 @@ def fetch_backup_logs(
     required = set(due)
     if on_any_storage or not due:
         required.update((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id)
-    for log in logs.values():  # a failed backup is reported with the last good one
-        failed_ids = {vm_id for vm_id, result in log.results.items() if not result.is_good}
-        required.update((vm_id, log.storage) for vm_id in failed_ids & tasks_by_vm_id.keys())
+    required |= _list_failures(logs, tasks_by_vm_id)  # each is reported with the last good backup
     searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=False)
+    return _filter_and_sort(history, logs, machines)
+
+
+def fetch_logs_of_last_results(
+    history: TaskHistory, machines: Collection[Machine], due: DueBackups, since: float
+) -> list[BackupLog]:
+    """Like `fetch_backup_logs`, but stop at a machine's last result, even if that is a failure.
+
+    The search is for the `due` backups, and for those that failed after the time `since`.
+    """
+    tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
+    recent = reversed(history.list_tasks_active_since(since, ["vzdump"]))
+    logs = _fetch_latest_logs(history.reader, [[task for task in recent if task.failed]])
+    slow_nodes = _list_slow_nodes(logs)
+    searches = {
+        (vm_id, storage): [task for task in tasks_by_vm_id[vm_id] if task.node not in slow_nodes]
+        for vm_id, storage in due.keys() | _list_failures(logs, tasks_by_vm_id)
+    }
+    logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=True)
+    return _filter_and_sort(history, logs, machines)
+
+
+def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, str]]:
+    return {
+        (vm_id, log.storage)
+        for log in logs.values()
+        for vm_id, result in log.results.items()
+        if vm_id in vm_ids and not result.is_good
+    }
+
+
+def _list_slow_nodes(logs: dict[Task, BackupLog]) -> set[str]:
+    return {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
+
+
+def _fetch_in_batches(
+    history: TaskHistory,
+    searches: Searches,
+    due: DueBackups,
+    logs: dict[Task, BackupLog],
+    stops_at_failure: bool,
+) -> dict[Task, BackupLog]:
+    """Return the `logs` that have been read already, and those that the searches need."""
     for size in LOG_BATCH_SIZES:
         if size == LOG_BATCH_SIZES[-1]:
             for key, (job, _) in due.items():
@@ -96,8 +138,14 @@ def fetch_backup_logs(
                     searches[key] = _fetch_likeliest_first(history, job, tasks)
         batches = _select_batches(searches, size)
         wanted = {task for batch in batches.values() for task in batch}
-        logs |= fetch_vzdump_logs(history.reader, wanted - logs.keys())
-        searches = _advance_searches(searches, batches, logs)
+        logs = logs | fetch_vzdump_logs(history.reader, wanted - logs.keys())
+        searches = _advance_searches(searches, batches, logs, stops_at_failure)
+    return logs
+
+
+def _filter_and_sort(
+    history: TaskHistory, logs: dict[Task, BackupLog], machines: Collection[Machine]
+) -> list[BackupLog]:
     machines_by_id = {machine.vm_id: machine for machine in machines}
     filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
     return sorted(filtered_logs, key=lambda log: -log.task.start_time)
@@ -131,24 +179,24 @@ def _select_batches(searches: Searches, size: int) -> Searches:
 
 
 def _advance_searches(
-    searches: Searches, batches: Searches, logs: dict[Task, BackupLog]
+    searches: Searches, batches: Searches, logs: dict[Task, BackupLog], stops_at_failure: bool
 ) -> Searches:
     """Return the tasks that remain to be read after a batch of each search.
 
-    Once a good backup is found, only the tasks that ended after it can have a later one.
+    Once the wanted result is found, only the tasks that ended after it can have a later one.
     """
-    slow_nodes = {task.node for task, log in logs.items() if is_timeout(log.fetch_error)}
+    slow_nodes = _list_slow_nodes(logs)
     remaining = {}
     for (vm_id, storage), tasks in searches.items():
         if not tasks:
             continue
         batch = batches[vm_id, storage]
         results = get_backup_results([logs[task] for task in batch], vm_id, storage)
-        since = find_last_good_backup(results).end_time
+        wanted = results[0] if results and stops_at_failure else find_last_good_backup(results)
         remaining[vm_id, storage] = [
             task
             for task in tasks[len(batch) :]
-            if task.end_time >= since and task.node not in slow_nodes
+            if task.end_time >= wanted.end_time and task.node not in slow_nodes
         ]
     return remaining
 

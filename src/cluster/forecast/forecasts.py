@@ -6,6 +6,7 @@ peak of a backup storage can then bring that date forward.
 """
 
 import math
+from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -17,7 +18,12 @@ from ..storage.history import (
     fetch_history,
     get_current_measurement,
 )
-from ..storage.shared_space import fetch_sharers, is_same_file_system, list_possible_sharers
+from ..storage.shared_space import (
+    fetch_sharers,
+    fetch_storages_in_same_space,
+    list_possible_sharers,
+)
+from ..storage.storages import list_node_storages
 from .backup_peaks import BackupPeak, fetch_peaks, find_peak_candidates, prefetch_maxima
 from .growth import FORECAST_NOTICE_DAYS, Growth
 from .outlook import Outlook, build_outlook
@@ -57,12 +63,16 @@ def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
 
 
 def fetch_forecasts(
-    reader: ClusterReader, storages: list[Storage], shows_every_date: bool
+    reader: ClusterReader,
+    storages: list[Storage],
+    shows_every_date: bool,
+    too_full: Collection[tuple[str, str]] = (),
 ) -> list[Forecast]:
     """Return a forecast for each storage, from a week of RRD data.
 
     The month's data is read where weekly steps, a weekly cycle or a peak could change the answer.
-    Without `shows_every_date`, the answer shows a date only in a finding.
+    Without `shows_every_date`, the answer shows a date only in a finding. `too_full` has the nodes
+    and names of the storages whose space had no room for a backup. They get no good news.
     """
 
     def has_shown_date(outlook: Outlook) -> bool:
@@ -93,11 +103,11 @@ def fetch_forecasts(
         for outlook, week in zip(with_shown_dates, weeks, strict=True)
     ]
     for peak in fetch_peaks(reader, candidates):
-        sharers = fetch_sharers(reader, peak.storage, storages)
+        space = fetch_storages_in_same_space(reader, peak.storage, storages)
         for position, storage in enumerate(storages):
-            if storage in sharers or is_same_file_system(storage, peak.storage):
+            if storage in space:
                 forecasts[position] = _date_by_peak(forecasts[position], peak)
-    return forecasts
+    return [_withhold_good_news(forecast, too_full) for forecast in forecasts]
 
 
 def rank_by_date(storage: Storage) -> float:
@@ -205,6 +215,15 @@ def _date_by_peak(forecast: Forecast, peak: BackupPeak) -> Forecast:
         return forecast
     storage = replace(storage, full_in_days=peak.days, usage_trend="growing", past_usage=None)
     return Forecast(storage, peak=peak)
+
+
+def _withhold_good_news(forecast: Forecast, too_full: Collection[tuple[str, str]]) -> Forecast:
+    storage = forecast.storage
+    has_distant_date = (storage.full_in_days or 0) > FORECAST_NOTICE_DAYS
+    is_good_news = has_distant_date or storage.usage_trend in ("steady", "falling")
+    if is_good_news and any(key in too_full for key in list_node_storages([storage])):
+        return Forecast(replace(storage, full_in_days=None, usage_trend=None))
+    return forecast
 
 
 def _choose_growing_sharer(storage: Storage, growing: list[Storage]) -> str:

@@ -164,6 +164,16 @@ def fetch_sharers(
     return [other for other in others if space and _fetch_space(reader, other) == space]
 
 
+def fetch_storages_in_same_space(
+    reader: ClusterReader, storage: Storage, storages: list[Storage]
+) -> list[Storage]:
+    """Return the `storages` on a storage's file system, including itself, and its sharers."""
+    if not storage.total:  # without figures, all storages look like one file system
+        return [storage]
+    sharers = fetch_sharers(reader, storage, storages)
+    return [other for other in storages if other in sharers or is_same_file_system(other, storage)]
+
+
 def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
     """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
     for config in reader.fetch_list(STORAGE_CONFIGS):

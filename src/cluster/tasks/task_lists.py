@@ -260,15 +260,28 @@ def fetch_history(
     backups = [task for task in recent if task.is_running and task.type == "vzdump" and task.upid]
     logs = fetch_vzdump_logs(reader, backups, NO_GAP)
     recent = [logs[task].task if task in logs else task for task in recent]
+    waiting = [task for task, log in logs.items() if log.is_waiting]
+    indexes = _fetch_indexes(reader, nodes)
+    return TaskHistory(reader, recent, indexes, _fetch_creation_times(reader), waiting, horizon)
+
+
+def fetch_node_history(reader: ClusterReader, nodes: Collection[str]) -> TaskHistory:
+    """Fetch only the nodes' own task lists, for a caller that must not wait for /cluster/tasks."""
+    reader.prefetch(NODE_TASKS, nodes=nodes)
+    return TaskHistory(reader, [], _fetch_indexes(reader, nodes), _fetch_creation_times(reader))
+
+
+def _fetch_indexes(reader: ClusterReader, nodes: Collection[str]) -> dict[str, NodeTaskIndex]:
     responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
-    indexes = {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
-    creation_times = {
+    return {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
+
+
+def _fetch_creation_times(reader: ClusterReader) -> dict[int, float]:
+    return {
         int(row["vmid"]): (parse_number(row["rtime"]) or 0) / 1000
         for row in reader.fetch_list(RESOURCES)
         if "rtime" in row
     }
-    waiting = [task for task, log in logs.items() if log.is_waiting]
-    return TaskHistory(reader, recent, indexes, creation_times, waiting, horizon)
 
 
 def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:

@@ -9,7 +9,7 @@ from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...text.times import MINUTE
 from ...transport.values import parse_text
-from .failure_reasons import NOTIFICATION_ERROR, parse_failure_reason
+from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
@@ -56,6 +56,17 @@ EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount p
 COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
+NO_SPACE_ERROR = re.compile("No space left on device|Disk quota exceeded")
+# The messages of the steps that write to the backup's target. Other steps can run out of space in
+# tmpdir, or on the storage of a snapshot or a fleecing image.
+TARGET_WRITE_ERROR = re.compile(
+    r"^(zstd|gzip|pigz|lzop|tar: -|vma_queue_write): "
+    r"|^rsync: .*/vzdump-lxc-[\d_-]+\.tmp/"  # without tmpdir, suspend mode copies to the target
+    r"|inserting chunk on store |backup connect failed: "  # a Backup Server
+)
+# A hook script can run the same programs, but write elsewhere. Its first argument is the phase.
+HOOK_ERROR = re.compile(r"command '\S+ (job|backup|pre|post)-")
+DEFAULT_DUMP_DIRECTORY = "/var/lib/vz/dump/"  # of the storage "local"
 UTC_OFFSET_STEPS = (30 * MINUTE, 15 * MINUTE)  # of nearly all time zones, and of the others
 MAX_RUNNING_HOOK_DELAY = 14 * MINUTE  # in a running task; it must be less than a step
 CLOCK_TOLERANCE = 5  # seconds
@@ -75,6 +86,7 @@ class BackupResult(NamedTuple):
     was_agent_silent: bool = False
     has_no_disks: bool = False  # the archive holds only a VM's configuration
     has_failed_to_stop: bool = False  # the guest was still running when its backup gave up
+    full_target_error: str = ""  # the message that shows that the target had no room, if any
 
     @property
     def archive_time(self) -> int:
@@ -103,6 +115,7 @@ class BackupLog(NamedTuple):
     progress: str = ""  # that machine's last progress line, if it has one
     failed_notification_targets: tuple[str, ...] = ()
     is_stopping_guest: bool = False  # the log ends with the attempt to shut `current_id` down
+    is_storage_certain: bool = False  # "local" can be a guess: vzdump.conf may set another default
 
     @property
     def is_scheduled(self) -> bool:
@@ -136,7 +149,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     results, section, start_time = _parse_finished_sections(task, lines)
     task = _end_stale_task(task, lines, results)
     uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
-    storage = parse_storage_name(lines) or ("local" if uses_default else "")
+    named_storage = parse_storage_name(lines)
+    storage = named_storage or ("local" if uses_default else "")
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
@@ -162,6 +176,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
         failed_notification_targets=tuple(FAILED_NOTIFICATION_LINE.findall("\n".join(lines))),
         is_stopping_guest=lines[-1:] == [GUEST_STOP_LINE],
+        is_storage_certain=bool(named_storage) or DEFAULT_DUMP_DIRECTORY in "\n".join(lines),
     )
 
 
@@ -234,10 +249,11 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
     # Excluded disks are logged twice if vzdump falls back to another mode.
     excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
+    is_good = not status or any(map(COMPLETION_LINE.match, lines))
     return BackupResult(
         end_time,
         error=parse_failure_reason(status, lines) if status else "",
-        is_good=not status or any(map(COMPLETION_LINE.match, lines)),
+        is_good=is_good,
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
         thaw_error=_parse_thaw_error("\n".join(lines)),
@@ -245,7 +261,18 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
         has_no_disks=NO_DISKS_LINE in lines,
         has_failed_to_stop=bool(GUEST_STOP_ERROR.match(status)),
+        full_target_error="" if is_good else _parse_full_target_error(lines, status),
     )
+
+
+def _parse_full_target_error(lines: list[str], status: str) -> str:
+    """Search all lines of a failed backup, because its status is often only "Broken pipe"."""
+    if HOOK_ERROR.match(status):
+        return ""
+    for _, message in LOG_LINE.findall("\n".join(lines)):
+        if NO_SPACE_ERROR.search(message) and TARGET_WRITE_ERROR.search(message):
+            return sanitize(message)
+    return ""
 
 
 def _parse_thaw_error(log: str) -> str:

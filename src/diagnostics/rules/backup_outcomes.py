@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ...cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
+    DueBackups,
     find_last_good_backup,
     get_backup_results,
     job_matches_log,
@@ -27,6 +28,7 @@ from ...text.times import DAY, HOUR
 # A job's own task excuses the runs that it holds up, until it has outlasted both of these.
 OVERRUN_DURATION = 6 * HOUR
 OVERRUN_DUE_TIMES = 2
+RECENT_FAILURE_AGE = DAY  # a failed backup that no job will repeat is reported for this long
 
 
 class BackupOutcome(NamedTuple):
@@ -179,6 +181,28 @@ def find_failed_outcomes(
                 yield BackupOutcome(
                     machine, storage, results[0], find_last_good_backup(results).archive_time
                 )
+
+
+def fetch_current_failures(
+    history: TaskHistory, machines: list[Machine], due: DueBackups, logs: list[BackupLog]
+) -> Iterator[BackupOutcome]:
+    """Yield the failed last backups that are recent, or that a job will repeat.
+
+    Unlike in `fetch_backup_outcome`, a run that was missed or is still running ends no failure.
+    """
+    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+        is_recent = outcome.last.end_time >= history.reader.now - RECENT_FAILURE_AGE
+        if (key := (outcome.machine.vm_id, outcome.storage)) not in due:
+            if is_recent:
+                yield outcome
+            continue
+        job, machine = due[key]
+        run = _find_unfinished_run(history, job, machine, logs, outcome.last)
+        if run and run.error:  # a later run has failed as a whole
+            continue
+        is_current = is_recent or outcome.last.end_time >= job.missed_before
+        if is_current or _probe_last_run_on_record(history, job, machine, logs, outcome.last):
+            yield outcome
 
 
 def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:

@@ -29,6 +29,7 @@ from ...transport.reader import ClusterReader
 from ..explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
+    RECENT_FAILURE_AGE,
     BackupOutcome,
     fetch_backup_outcome,
     find_failed_outcomes,
@@ -92,8 +93,9 @@ def _check_last_backups(
     """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.fetch_time_formatter()
     problems = [outcome for outcome in outcomes if outcome.last.error]
+    since = times.now - RECENT_FAILURE_AGE
     failures = find_failed_outcomes(
-        context.fetch_machines(), logs, times.now - DAY, with_unresolved=not context.is_cluster_wide
+        context.fetch_machines(), logs, since, with_unresolved=not context.is_cluster_wide
     )
     # A task that fails before it logs its storage is in both lists, once without the storage.
     known = {(outcome.machine.vm_id, outcome.last.end_time) for outcome in problems}
@@ -108,7 +110,7 @@ def _check_last_backups(
     reported_errors = {outcome.last.error for outcome in problems}
     failed_logs = [
         log
-        for log in find_failed_task_logs(logs, times.now - DAY)
+        for log in find_failed_task_logs(logs, since)
         if log.error not in reported_errors and _probe_relevant(context, log)
     ]
     for log_group in group_by(failed_logs, lambda log: (log.storage, log.error)).values():

@@ -72,6 +72,7 @@ class RuleContext:
         topic: The widest topic that the call is about.
         has_few_machines: The list is short enough to read the logs of successful tasks.
         has_details: The list has details, so it reads the RRD data of each stopped machine.
+        too_full: The storages whose space had no room for a backup. Only list_storage sets it.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class RuleContext:
         horizon: float | None = None,
         has_few_machines: bool = False,
         has_details: bool = False,
+        too_full: NodeStorages = (),
     ) -> None:
         """Pass all machines and their history as `snapshot` if they have been fetched already.
 
@@ -97,6 +99,7 @@ class RuleContext:
         self.selected_machines = selected_machines
         self.has_few_machines = has_few_machines
         self.has_details = has_details
+        self.too_full = too_full
         self._horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
         self._lock = Lock()

@@ -30,7 +30,7 @@ from ...cluster.storage.shared_space import (
 from ...cluster.storage.storages import has_run_out, holds_guest_disks, list_node_storages
 from ...models import ProxmoxError, Storage
 from ...transport.reader import ClusterReader
-from .base import Severity
+from .base import NodeStorages, Severity
 
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
@@ -52,12 +52,12 @@ class Shortage(NamedTuple):
 
 
 def fetch_shortages(
-    reader: ClusterReader, nodes: list[str], all_storages: list[Storage]
+    reader: ClusterReader, nodes: list[str], all_storages: list[Storage], too_full: NodeStorages
 ) -> Iterator[Shortage]:
     """Yield the shortages on these nodes, which must be online."""
     judged = _fetch_judged_storages(reader, nodes, all_storages)
     relevant = [s for s in all_storages if s in judged or list_possible_sharers(s, judged)]
-    forecasts = fetch_forecasts(reader, relevant, shows_every_date=False)
+    forecasts = fetch_forecasts(reader, relevant, shows_every_date=False, too_full=too_full)
     storages = [forecast.storage for forecast in forecasts if _overlap([forecast.storage], judged)]
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:

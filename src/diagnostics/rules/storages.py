@@ -86,7 +86,7 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     if context.is_cluster_wide:
         _record_unknown_sizes(reader, storages)
     storages += list(_find_full_root_disks(context, storages))
-    shortages = list(fetch_shortages(reader, context.online, storages))
+    shortages = list(fetch_shortages(reader, context.online, storages, context.too_full))
     for pool in fetch_nearly_full_zfs_pools(reader, context.online):
         members = fetch_pool_members(reader, pool, storages)
         in_pool = [shortage for shortage in shortages if shortage.concerns(members)]

@@ -1,0 +1,173 @@
+"""Report the storages that had no room for a machine's last backup.
+
+Such a storage can look fine by day, so only the backup's log shows the problem. This check is for
+list_storage. The other lists report every failed backup, in `backups`.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+from ...cluster.backups.backups import BACKUP_JOBS, fetch_backup_jobs, find_due_backups
+from ...cluster.backups.search import fetch_logs_of_last_results
+from ...cluster.guests.machines import fetch_machines
+from ...cluster.storage.shared_space import fetch_storages_in_same_space
+from ...cluster.storage.storages import has_run_out, list_node_storages
+from ...cluster.tasks.task_lists import NODE_TASKS, fetch_node_history, parse_tasks
+from ...cluster.tasks.vzdump_log import BackupResult
+from ...models import Machine, Storage
+from ...text.formatting import inflect
+from ...text.names import format_names_or_count, format_storage_names
+from ...text.sanitize import quote
+from ...text.times import TimeFormatter
+from ...transport.cache import Ttl
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.endpoints import RESOURCES
+from ...transport.reader import ClusterReader
+from ..explanations.space import advise_on_space
+from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures
+from .base import Finding, Severity, record_errors_as_unchecked
+from .storages import RULES as SPACE_RULES
+
+GAP_LABEL = "failed backups"
+# This list is much shorter than NODE_TASKS. It also has running tasks, and those with warnings.
+HAS_FAILED_BACKUP: Endpoint[bool] = Endpoint(
+    "nodes/{node}/tasks?typefilter=vzdump&errors=1&source=all&limit=2000",
+    GAP_LABEL,
+    timeout=DETAIL_TIMEOUT,
+    cache_ttl=Ttl.NODE_TASKS,
+    parse=lambda rows: any(task.failed for task in parse_tasks(rows)),
+)
+# A Backup Server stores only new chunks, and keeps those of a failed backup until it collects
+# its garbage.
+ARCHIVE_EXPLANATION = (
+    "A storage can show free space and still be too full, because vzdump writes a new backup "
+    "before it prunes old ones, and removes a failed one."
+)
+LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or back up to a larger storage."
+
+
+class SpaceFailure(NamedTuple):
+    """A machine's last backup to a storage, which had no room for it."""
+
+    machine: Machine
+    node: str  # where the task ran; the machine may have moved since
+    storage: str
+    result: BackupResult
+
+
+class FullTarget(NamedTuple):
+    """A storage that had no room for backups. `space` has it and those that share its space."""
+
+    storage: Storage
+    space: list[Storage]
+    failures: list[SpaceFailure]
+
+
+def fetch_space_failures(reader: ClusterReader) -> list[SpaceFailure]:
+    """Search the online nodes. Jobs and logs are read only if a node has a failed backup task."""
+    failures: list[SpaceFailure] = []
+    with record_errors_as_unchecked(reader, GAP_LABEL):
+        reader.prefetch(HAS_FAILED_BACKUP, nodes=reader.online)
+        nodes = [node for node in reader.online if not reader.fetch_error(HAS_FAILED_BACKUP, node)]
+        if any(reader.fetch(HAS_FAILED_BACKUP, node) for node in nodes):
+            failures.extend(_fetch_failures_from_logs(reader, nodes))
+    return failures
+
+
+def _fetch_failures_from_logs(reader: ClusterReader, nodes: list[str]) -> Iterator[SpaceFailure]:
+    jobs = replace(BACKUP_JOBS, timeout=DETAIL_TIMEOUT)  # the first request sets the timeout
+    reader.prefetch(RESOURCES, jobs, NODE_TASKS, nodes=nodes)
+    machines = fetch_machines(reader)
+    due = find_due_backups(fetch_backup_jobs(reader, machines))
+    history = fetch_node_history(reader, nodes)
+    logs = fetch_logs_of_last_results(history, machines, due, reader.now - RECENT_FAILURE_AGE)
+    for outcome in fetch_current_failures(history, machines, due, logs):
+        log = next(log for log in logs if log.results.get(outcome.machine.vm_id) is outcome.last)
+        if outcome.last.full_target_error and log.is_storage_certain:
+            yield SpaceFailure(outcome.machine, log.task.node, log.storage, outcome.last)
+
+
+def fetch_full_targets(
+    reader: ClusterReader, storages: list[Storage], failures: list[SpaceFailure]
+) -> list[FullTarget]:
+    """Return the `storages` that the failed backups were written to."""
+    targets = []
+    for storage in storages:
+        on_storage = [
+            failure
+            for failure in failures
+            if failure.storage == storage.storage
+            if storage.shared or failure.node in storage.nodes
+        ]
+        if on_storage:
+            space = fetch_storages_in_same_space(reader, storage, storages)
+            targets.append(FullTarget(storage, space, on_storage))
+    return targets
+
+
+def list_affected_storages(targets: list[FullTarget]) -> set[tuple[str, str]]:
+    return {key for target in targets for key in list_node_storages(target.space)}
+
+
+def add_full_targets(
+    findings: list[Finding], targets: list[FullTarget], times: TimeFormatter
+) -> list[Finding]:
+    """Return the findings by severity, with each failure at the start of the one about its space.
+
+    A space without a finding gets one. That of a storage which has run out already says that
+    backups fail.
+    """
+    unreported = [target for target in targets if not has_run_out(target.storage)]
+    about_space = [finding for finding in findings if finding.rule in SPACE_RULES]
+    findings = list(findings)
+    for target in unreported:
+        if not any(_concerns(finding, target) for finding in about_space):
+            advice = _build_advice_finding(target)
+            about_space.append(advice)
+            findings.append(advice)
+    for finding in about_space:
+        if group := [target for target in unreported if _concerns(finding, target)]:
+            unreported = [target for target in unreported if target not in group]
+            findings[findings.index(finding)] = _prepend_failures(finding, group, times)
+    return sorted(findings, key=lambda finding: finding.severity)
+
+
+def _concerns(finding: Finding, target: FullTarget) -> bool:
+    return not list_affected_storages([target]).isdisjoint(finding.storages)
+
+
+def _build_advice_finding(target: FullTarget) -> Finding:
+    """Build the part of a finding that follows the failures."""
+    sentences = []
+    if len(target.space) > 1:
+        names = format_storage_names(storage.storage for storage in target.space)
+        sentences.append(f"The free space is shared by {names}.")
+    if target.storage.active:  # du would hang on a dead mount
+        sentences.append(advise_on_space(target.space, can_be_trimmed=False))
+    sentences.append(LARGER_TARGET_ADVICE)
+    return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))
+
+
+def _prepend_failures(finding: Finding, targets: list[FullTarget], times: TimeFormatter) -> Finding:
+    sentences = [_describe_failures(target, times) for target in targets]
+    if any(target.storage.type != "pbs" for target in targets):
+        sentences.append(ARCHIVE_EXPLANATION)
+    return finding._replace(
+        severity=min(finding.severity, Severity.WARNING),
+        text=" ".join([*sentences, finding.text]),
+    )
+
+
+def _describe_failures(target: FullTarget, times: TimeFormatter) -> str:
+    """Use the past tense, because space may have been freed since. Quote the latest error."""
+    storage, _, failures = target
+    location = "" if storage.shared else f" on {storage.nodes[0]}"
+    names = format_names_or_count(failure.machine for failure in failures)
+    when = times.format_when(*(failure.result.end_time for failure in failures))
+    latest = max(failures, key=lambda failure: failure.result.end_time)
+    return (
+        f"Storage {quote(storage.storage)}{location} had no room for the "
+        f"{inflect(failures, 'backup', 'backups')} of {names}, which failed {when}: "
+        f"{quote(latest.result.full_target_error)}."
+    )

@@ -1,0 +1,399 @@
+"""Test what list_storage says about a storage that had no room for a backup."""
+
+from concurrent.futures import wait
+from threading import Event
+
+import pytest
+
+from src.client import ProxmoxClient
+from src.cluster.tasks.task import Task
+from src.cluster.tasks.vzdump_log import parse_backup_log
+from tests.support.backup_nights import add_failed_backup
+from tests.support.faults import PVE3_OFFLINE, delay_response
+from tests.support.mcp_client import call_tool
+from tests.support.overrides import set_machine, set_response, set_row, set_storage
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.scenarios import NOW as CLUSTER_NOW
+from tests.support.scenarios import healthy_scenario
+from tests.support.storage_series import GIB, NOW, STATE, find_storage, set_history
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
+from tests.support.transcripts import run_scenario
+
+NO_SPACE = "No space left on device"
+ZSTD_ERROR = f"zstd: error 70 : Write error : cannot write block : {NO_SPACE}"
+BROKEN_PIPE = "vma_queue_write: write error - Broken pipe"
+FULL_TARGET = f"{ZSTD_ERROR} \n{BROKEN_PIPE}"
+RSYNC_ERROR = f'rsync: [receiver] write failed on "{{}}/bin/busybox": {NO_SPACE} (28)'
+LAST_NIGHT = NOW - 8 * HOUR
+TASKS = "/nodes/pve/tasks?source=all"
+
+
+def forget_backups(recorded):
+    for path in list(recorded["before"]):
+        if "/tasks" in path or path.startswith("/cluster/backup"):
+            del recorded["before"][path]
+
+
+def add_job(due=LAST_NIGHT, storage="usb", vmid="200,201", **options):
+    return add_backup_job(due, storage=storage, vmid=vmid, **options)
+
+
+def back_up(time=LAST_NIGHT, error=None, storage="usb", node="pve", **options):
+    """Add a backup of CT 200, which fails if there is an error."""
+    command = f"200 201 --storage {storage}"
+    return add_backup_task(time, 200, 201, node=node, options=command, _200=error, **options)
+
+
+def back_up_manually(time, error=None, options="--storage usb"):
+    return add_backup_task(
+        time, 200, node="pve", options=f"200 {options}", by="user", id="200", _200=error
+    )
+
+
+def set_usage(used, growth_per_day=0, name="usb"):
+    """Give a storage of 1,000 GiB a usage and a constant growth, in GiB."""
+    return set_history(name, lambda age: (1000, used - growth_per_day * age / DAY))
+
+
+def build_log_path(time):
+    return f"/nodes/pve/tasks/UPID:pve:{time}:vzdump::root@pam:/log"
+
+
+def list_warnings(answer):
+    return [line for line in list_section(answer, "Problems") if "had no room" in line]
+
+
+def get_outlook(answer, name="usb"):
+    row = find_storage(answer, name)
+    return row.get("full_in_days"), row.get("usage_trend")
+
+
+SLOW_GROWTH = set_usage(790, 2)
+FAILURES = [back_up(LAST_NIGHT - nights * DAY, FULL_TARGET) for nights in range(12)]
+NIGHTLY = [add_job(), *FAILURES]
+WEEKLY = [add_job(NOW - 5 * DAY, every=7 * DAY), back_up(NOW - 5 * DAY, FULL_TARGET)]
+OTHER_JOB = [
+    add_job(NOW - HOUR, "nas", id="other", schedule="20:00"),
+    *(back_up(NOW - HOUR - nights * DAY, storage="nas") for nights in range(7)),
+]
+
+
+@pytest.fixture
+def run(monkeypatch):
+    """Provide a function that returns the answer and the replay for a host with a USB drive."""
+
+    def run(*overrides, tool="list_storage"):
+        scenario = build_recorded_call(
+            STATE, -1, forget_backups, *SLOW_GROWTH, *overrides, tool=tool
+        )
+        return run_scenario(scenario, monkeypatch)
+
+    return run
+
+
+def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
+    answer, _ = run(*NIGHTLY)
+    (warning,) = list_section(answer, "Problems")
+    assert warning == (
+        'WARNING: Storage "usb" on pve had no room for the backup of CT 200 (dns), which failed at '
+        f'13:11 (8 h ago): "{ZSTD_ERROR}". A storage can show free space and still be too full, '
+        "because vzdump writes a new backup before it prunes old ones, and removes a failed one. "
+        "Run du in the storage's directory on pve to see what uses the space. If a backup still "
+        "does not fit, add space or back up to a larger storage."
+    )
+    assert warning in answer.data["notes"]
+    assert "79% of 1000.0 GiB used, 210.0 GiB free; for backup" in answer.text
+
+
+CURRENT_FAILURES = {
+    "a weekly job": WEEKLY,
+    "a nightly job beside one that works": [*NIGHTLY, *OTHER_JOB],
+    "a weekly job beside one that works": [*WEEKLY, *OTHER_JOB],
+    "a manual backup": [back_up_manually(NOW - 2 * HOUR, FULL_TARGET)],
+    "a storage that is too small": [*NIGHTLY, *set_usage(200)],
+    "steady usage": [*NIGHTLY, *set_usage(790)],
+    "falling usage": [*NIGHTLY, *set_usage(790, -5)],
+}
+
+
+@pytest.mark.parametrize("state", CURRENT_FAILURES)
+def test_a_failure_that_the_overview_reports_gets_a_warning_and_no_good_news(run, state):
+    answer, _ = run(*CURRENT_FAILURES[state])
+    overview, _ = run(*CURRENT_FAILURES[state], tool="list_infrastructure")
+    assert len(list_warnings(answer)) == 1
+    assert get_outlook(answer) == (None, None)
+    assert ZSTD_ERROR in " ".join(list_section(overview, "Problems"))
+    assert not list_warnings(overview)
+
+
+RUNNING = {"status": "RUNNING", "endtime": None, "end": ("INFO: status = running",)}
+
+
+@pytest.mark.parametrize(
+    "since",
+    [
+        [],
+        [add_backup_task(LAST_NIGHT, node="pve", options="200 201 --storage usb", **RUNNING)],
+        [back_up_manually(NOW - HOUR, options="--storage nas")],
+    ],
+    ids=["a missed run", "a run in progress", "a good backup elsewhere"],
+)
+def test_the_warning_stays_until_there_is_a_later_result(run, since):
+    answer, _ = run(add_job(), *FAILURES[1:], *since)
+    assert len(list_warnings(answer)) == 1
+
+
+STORAGE_DOWN = "could not activate storage 'usb': mount error: Host is down"
+PAST_FAILURES = {
+    "a good run": [add_job(), *FAILURES[1:], back_up()],
+    "a good manual backup": [*NIGHTLY, back_up_manually(NOW - HOUR)],
+    "a good repeat of a manual backup": [
+        back_up_manually(NOW - 2 * HOUR, FULL_TARGET),
+        back_up_manually(NOW - HOUR),
+    ],
+    "another cause": [add_job(), *FAILURES[1:], back_up(error=BROKEN_PIPE)],
+    "a run that failed as a whole": [
+        add_job(),
+        *FAILURES[1:],
+        add_failed_backup(LAST_NIGHT, STORAGE_DOWN, node="pve"),
+    ],
+    "an old manual backup": [back_up_manually(NOW - 20 * DAY, FULL_TARGET), *OTHER_JOB],
+    "a guest that left the job": [add_job(vmid="201"), *FAILURES[2:]],
+    "a removed guest": [
+        add_job(vmid="299"),
+        add_backup_task(LAST_NIGHT, 299, node="pve", options="--storage usb", _299=FULL_TARGET),
+    ],
+    "a reused ID": [
+        *NIGHTLY,
+        add_task(
+            {"upid": "UPID:pve:1", "node": "pve", "type": "vzcreate", "id": "200", "status": "OK"}
+            | {"user": "root@pam", "starttime": NOW - HOUR, "endtime": NOW - HOUR},
+            [],
+        ),
+    ],
+}
+
+
+def assert_unaffected(answer):
+    assert not list_section(answer, "Problems")
+    days, trend = get_outlook(answer)
+    assert days > 30
+    assert trend == "growing"
+
+
+@pytest.mark.parametrize("state", PAST_FAILURES)
+def test_a_failure_that_is_over_changes_nothing(run, state):
+    assert_unaffected(run(*PAST_FAILURES[state])[0])
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        RSYNC_ERROR.format("/var/tmp/vzdumptmp2942_200"),
+        "Cannot create new thin volume, free space in thin pool pve/data reached threshold",
+        "cannot create snapshot 'rpool/data/subvol-200-disk-0@vzdump': out of space",
+        BROKEN_PIPE,
+        f"job failed with err -28 - {NO_SPACE}",
+        "tar: -: Wrote only 4096 of 10240 bytes",
+        f"INFO: {ZSTD_ERROR}\ncommand '/root/hook backup-start snapshot 200' failed: exit code 1",
+        f"INFO: archive file size: 1MB\n{FULL_TARGET}",
+    ],
+)
+def test_the_target_is_not_blamed_unless_the_log_names_it(run, error):
+    assert_unaffected(run(add_job(), back_up(error=error))[0])
+
+
+@pytest.mark.parametrize("prefix", ["", "INFO: ", "ERROR: "])
+@pytest.mark.parametrize(
+    "message",
+    [
+        ZSTD_ERROR.replace(NO_SPACE, "Disk quota exceeded"),
+        f"zstd: /*stdout*\\: {NO_SPACE}",
+        f"gzip: stdout: {NO_SPACE}",
+        f"lzop: {NO_SPACE}: <stdout>",
+        f"pigz: abort: write error on <stdout> ({NO_SPACE})",
+        f"tar: -: Cannot write: {NO_SPACE}",
+        f"vma_queue_write: write error - {NO_SPACE}",
+        RSYNC_ERROR.format("/mnt/backup/dump/vzdump-lxc-200-2026_12_26-07_05_06.tmp"),
+        f"backup connect failed: command error: {NO_SPACE} (os error 28)",
+    ],
+)
+def test_each_writer_of_the_target_is_recognised(prefix, message):
+    task = Task("", "vzdump", "job errors", 1, 2, "pve", "200", "root@pam")
+    log = parse_backup_log(task, [{"t": prefix + message}])
+    assert log.results[200].full_target_error == message
+
+
+@pytest.mark.parametrize(("directory", "count"), [("/var/lib/vz", 1), ("/mnt/usb", 0)])
+def test_a_backup_that_names_no_storage_blames_local_only_if_it_wrote_there(run, directory, count):
+    line = f"INFO: creating vzdump archive '{directory}/dump/vzdump-lxc-200.tar.zst'"
+    answer, _ = run(back_up_manually(NOW - HOUR, f"{line}\n{FULL_TARGET}", options=""))
+    assert len(list_warnings(answer)) == count
+
+
+def test_a_nearly_full_storage_has_one_finding_without_its_distant_date(run):
+    usage = set_usage(920, 1)
+    assert "will be full in about" in run(*usage)[0].text
+    answer, _ = run(*NIGHTLY, *usage)
+    (warning,) = list_section(answer, "Problems")
+    assert ZSTD_ERROR in warning
+    assert "is 92% full. " in warning
+    assert get_outlook(answer) == (None, None)
+
+
+def test_a_near_date_stays_and_its_notice_becomes_a_warning(run):
+    answer, _ = run(*NIGHTLY, *set_usage(790, 10))
+    (warning,) = list_section(answer, "Problems")
+    assert warning.startswith('WARNING: Storage "usb" on pve had no room')
+    assert f"full in about {get_outlook(answer)[0]} days" in warning
+
+
+def test_the_finding_of_a_zfs_pool_has_the_failure(run):
+    pool = {"name": "tank", "health": "ONLINE", "size": 2000 * GIB, "alloc": 1720 * GIB}
+    answer, _ = run(
+        *NIGHTLY,
+        set_response("/nodes/pve/disks/zfs", [pool]),
+        set_row("/storage", "storage", "usb", path="/tank/backup"),
+    )
+    (warning,) = list_section(answer, "Problems")
+    assert warning.startswith('WARNING: Storage "usb" on pve had no room')
+    assert 'ZFS pool "tank" on pve is 86% full.' in warning
+
+
+def test_a_storage_that_has_run_out_keeps_its_finding(run):
+    usage = set_usage(1000)
+    answer, _ = run(*NIGHTLY, *usage)
+    assert "backups to it fail" in answer.text
+    assert answer.text == run(*usage)[0].text
+
+
+@pytest.mark.parametrize(
+    "second", [[], [back_up(NOW - HOUR, FULL_TARGET, "local", id="200")]], ids=["one", "both"]
+)
+def test_two_storages_on_one_drive_share_the_warning(run, second):
+    elsewhere = set_row("/storage", "storage", "usb", path="/srv/backup")
+    answer, _ = run(*NIGHTLY, *second, *set_usage(790, 2, "local"), elsewhere)
+    (warning,) = list_section(answer, "Problems")
+    assert 'The free space is shared by storages "local", "usb".' in warning
+    assert warning.count("had no room") == 1 + len(second)
+    assert warning.count("vzdump writes") == 1
+    assert get_outlook(answer) == get_outlook(answer, "local") == (None, None)
+
+
+def test_an_inactive_storage_gets_no_advice_that_touches_its_mount(run):
+    (warning,) = list_warnings(run(*NIGHTLY, set_storage("usb", active=0))[0])
+    assert "Run du" not in warning
+
+
+def test_a_backup_server_gets_no_explanation_about_archives(monkeypatch):
+    freed = set_storage("pbs", "pve1", total=100 * GIB, used=60 * GIB, avail=40 * GIB)
+    answer = replay_state(
+        monkeypatch, "backup-server/datastore-full", -1, freed, tool="list_storage"
+    )
+    (warning,) = list_warnings(answer)
+    assert "inserting chunk on store 'main' failed" in warning
+    assert "vzdump writes" not in warning
+
+
+def test_the_client_withholds_the_date_too(run):
+    run(*NIGHTLY)
+    for storages in (ProxmoxClient().get_all_storage(), ProxmoxClient().get_storage_status("pve")):
+        (usb,) = (storage for storage in storages if storage.storage == "usb")
+        assert (usb.full_in_days, usb.usage_trend) == (None, None)
+
+
+@pytest.mark.parametrize("node", ["pve1", "pve2"], ids=["not moved", "moved"])
+def test_a_local_storage_is_blamed_only_on_the_node_of_the_task(ask, node):
+    failure = back_up(CLUSTER_NOW - HOUR, FULL_TARGET, "local", "pve1")
+    answer = ask(failure, set_machine("lxc/200", node=node), tool="list_storage")
+    (warning,) = list_warnings(answer)
+    assert warning.startswith('WARNING: Storage "local" on pve1 had no room')
+
+
+def test_many_guests_on_a_shared_storage_get_one_short_warning(ask):
+    overrides = []
+    for node, vm_ids in {"pve1": range(500, 525), "pve2": range(525, 550)}.items():
+        errors = {f"_{vm_id}": FULL_TARGET for vm_id in vm_ids}
+        overrides += [
+            set_row(f"/nodes/{node}/storage", "storage", "nas", type="nfs", shared=1, active=1),
+            add_backup_task(CLUSTER_NOW - HOUR, *vm_ids, node=node, **errors),
+            *(set_row("/cluster/resources", "vmid", n, type="lxc", node=node) for n in vm_ids),
+        ]
+    (warning,) = list_warnings(ask(*overrides, tool="list_storage"))
+    assert 'Storage "nas" had no room for the backups of 50 machines' in warning
+    assert len(warning) < 500
+
+
+LOGS = [build_log_path(LAST_NIGHT - nights * DAY) for nights in range(12)]
+FAULTS = {
+    "denied": lambda path: set_response(
+        path, None, 403, "Permission check failed (/nodes/pve, Sys.Audit)"
+    ),
+    "failed": lambda path: set_response(path, None, 500),
+    "hung": lambda path: delay_response(path, 60),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("paths", [[TASKS], LOGS, LOGS[:1]], ids=["tasks", "logs", "last log"])
+def test_unreadable_tasks_and_logs_are_listed_as_not_checked(run, paths, fault):
+    answer, replay = run(*NIGHTLY, *map(FAULTS[fault], paths))
+    assert_unaffected(answer)
+    assert "backups" in " ".join(list_section(answer, "Not checked"))
+    assert replay.clock.now < 5
+
+
+def test_a_token_that_sees_no_tasks_is_told_so(run):
+    answer, _ = run(set_response("/access/permissions", {"/": {"Datastore.Audit": 1}}))
+    assert "tasks and backups: the token needs Sys.Audit on /" in answer.text
+
+
+@pytest.mark.parametrize("path", ["/cluster/tasks", "/cluster/backup"])
+def test_a_hung_cluster_list_does_not_hold_the_warning_up(run, path):
+    answer, replay = run(*NIGHTLY, delay_response(path, 60))
+    assert list_warnings(answer)
+    assert replay.clock.now < 5
+
+
+def test_the_search_stops_at_the_last_result(run):
+    _, replay = run(*NIGHTLY)
+    assert {path for path in replay.source_by_path if path.endswith("/log")} == set(LOGS[:2])
+
+
+def test_without_a_failure_each_online_node_gets_one_request(monkeypatch):
+    _, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
+    paths = [path for path in replay.source_by_path if "tasks" in path or "backup" in path]
+    assert [path.partition("?")[0] for path in paths] == ["/nodes/pve1/tasks", "/nodes/pve2/tasks"]
+
+
+def test_logs_that_hang_do_not_block_the_configurations(proxmox, monkeypatch):
+    """This needs real threads, because the virtual clock has no queues."""
+    task = {"type": "vzdump", "node": "pve1", "status": "job errors", "endtime": 2**40}
+    storage = {"storage": "vms", "type": "dir", "active": 1, "content": "images"}
+    proxmox.responses = {
+        "nodes": [{"node": "pve1", "status": "online"}],
+        "nodes/pve1/storage": [storage | {"used": 95 * GIB, "total": 100 * GIB}],
+        "nodes/pve1/tasks": [task | {"upid": f"UPID:pve1:{n}", "id": n} for n in (100, 101)],
+        "nodes/pve1/qemu/100/config": {"scsi0": "vms:disk,size=90G"},
+        "cluster/resources": [{"type": "qemu", "vmid": 100, "node": "pve1", "status": "running"}],
+    }
+    respond = proxmox._respond
+    released = Event()
+
+    def hang_on_logs(method, path):
+        if "/log" in path:
+            released.wait()
+        return respond(method, path)
+
+    monkeypatch.setattr(proxmox, "_respond", hang_on_logs)
+    # Only the logs time out.
+    monkeypatch.setattr("src.cluster.tasks.logs.DETAIL_TIMEOUT", 0)
+    monkeypatch.setattr(
+        "src.transport.api.wait", lambda futures, timeout: wait(futures, 60 if timeout else 0.1)
+    )
+    try:
+        text = call_tool("list_storage").text
+    finally:
+        released.set()
+    assert "backups: no response in time" in text
+    assert "Largest disks by configured size: VM 100 (name unknown) 90.0 GiB" in text
