@@ -11,16 +11,20 @@ from typing import NamedTuple
 
 from ..cluster.guests.agent import fetch_file_systems
 from ..cluster.guests.config import GuestConfig, fetch_configs, fetch_machines_with_configs
-from ..cluster.history.lifetimes import get_lifetime
 from ..diagnostics.rules.base import Finding, Severity
-from ..diagnostics.rules.machines import FULL_FILE_SYSTEM_NOTES, check_file_systems
+from ..diagnostics.rules.machines import (
+    FULL_FILE_SYSTEM_NOTES,
+    check_file_systems,
+    describe_full_file_system,
+)
 from ..models import FULL, FileSystem, Machine
-from ..text.formatting import format_bytes, format_percent, inflect, join_truncated
-from ..text.names import format_names_or_ids
+from ..text.formatting import format_bytes, format_percent, group_by, inflect, join_truncated
+from ..text.names import describe_shared_problem, format_names_or_ids
 from ..text.sanitize import quote
 from .selection import Details, Selection
 
 ROOT_MOUNTPOINTS = ("/", "C:\\")
+BOOT_MOUNTPOINTS = ("/boot", "/boot/efi", "/efi")  # small on purpose, and rarely last on their disk
 # File systems normally cover at least this much of a VM's disks. The rest is swap or reserved.
 NORMAL_COVERAGE_RATIO = 0.8
 # Below this, a note gives the coverage. Ubuntu's default LVM leaves half of a small disk unused.
@@ -35,14 +39,14 @@ class VmFileSystems(NamedTuple):
     config: GuestConfig | None  # without it, the disks' sizes count as 0
 
     @property
-    def virtual_disk_size(self) -> int:
-        return sum(disk.size or 0 for disk in self.config.disks) if self.config else 0
+    def virtual_disk_sizes(self) -> list[int]:
+        return [disk.size or 0 for disk in self.config.disks] if self.config else []
 
     @property
     def disk_size(self) -> int:
         """The size of the virtual disks and of those that are passed through."""
         devices = self.config.devices if self.config else []
-        return self.virtual_disk_size + sum(device.size or 0 for device in devices)
+        return sum(self.virtual_disk_sizes) + sum(device.size or 0 for device in devices)
 
     @property
     def listed_size(self) -> int:
@@ -53,6 +57,20 @@ class VmFileSystems(NamedTuple):
         """The nearly full file systems. The root is first, because a long list is cut off."""
         full = [file_system for file_system in self.listed if file_system.fullness >= FULL]
         return sorted(full, key=lambda fs: (fs.mountpoint not in ROOT_MOUNTPOINTS, -fs.fullness))
+
+    @property
+    def growable(self) -> tuple[str, ...]:
+        """The mount points of the full file systems that may have room to grow, sorted."""
+        if self.listed_size >= NORMAL_COVERAGE_RATIO * sum(self.virtual_disk_sizes):
+            return ()
+        mountpoints = {fs.mountpoint for fs in self.full if not self._has_size_of_a_disk(fs)}
+        return tuple(sorted(mountpoints.difference(BOOT_MOUNTPOINTS)))
+
+    def _has_size_of_a_disk(self, file_system: FileSystem) -> bool:
+        return any(
+            NORMAL_COVERAGE_RATIO * size <= file_system.total <= size
+            for size in self.virtual_disk_sizes
+        )
 
 
 def fetch_file_system_details(selection: Selection, vms: list[Machine]) -> Details:
@@ -67,12 +85,12 @@ def fetch_file_system_details(selection: Selection, vms: list[Machine]) -> Detai
     details = Details()
     for guest in guests:
         _record_usage(details, guest)
-    details.findings += _check_full_file_systems(guests)
-    for guest in guests:
-        details.findings += _check_enlarged_disk(selection, guest)
+    without_room = [guest for guest in guests if not guest.growable]
+    details.findings += _check_full_file_systems(without_room)
+    details.findings += _check_growable_file_systems([guest for guest in guests if guest.growable])
     # A failed request has no response, and is listed under "Not checked".
     details.notes += _describe_unknown_usage([vm for vm in vms if responses.get(vm.vm_id) == []])
-    details.notes += _describe_low_coverage(guests)
+    details.notes += _describe_low_coverage(without_room)  # the others' warning has the sizes
     return details
 
 
@@ -94,33 +112,59 @@ def _check_full_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
     )
     for guest in guests:
         if len(guest.full) > 1:
-            usages = join_truncated(
-                f"{quote(file_system.mountpoint)} at {format_percent(file_system.fullness)}"
-                for file_system in guest.full
-            )
-            text = f"{guest.vm.label} has {len(guest.full)} nearly full file systems: {usages}."
-            yield Finding(Severity.WARNING, f"{text} {FULL_FILE_SYSTEM_NOTES['qemu']}")
+            text = f"{_describe_full_file_systems(guest)} {FULL_FILE_SYSTEM_NOTES['qemu']}"
+            yield Finding(Severity.WARNING, text)
 
 
-def _check_enlarged_disk(selection: Selection, guest: VmFileSystems) -> Iterator[Finding]:
-    """Warn if a disk may have been enlarged without the full file system on it.
+def _check_growable_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
+    """Report the full file systems together with the sizes that suggest room to grow.
 
-    The task does not say which disk grew. Proxmox cannot resize a disk that is passed through.
+    VMs share a warning if they get the same advice.
     """
-    if not guest.full or guest.listed_size >= NORMAL_COVERAGE_RATIO * guest.virtual_disk_size:
-        return
-    tasks = get_lifetime(selection.history, guest.vm).current_tasks
-    if any(task.type == "resize" and task.succeeded for task in tasks):
-        names = join_truncated(quote(file_system.mountpoint) for file_system in guest.full)
+    for mountpoints, group in group_by(guests, lambda guest: guest.growable).items():
+        names = join_truncated(map(quote, mountpoints))
+        advice = (
+            f"Before you enlarge a virtual disk, also check whether {names} "
+            f"{inflect(mountpoints, 'has', 'have')} room to grow, on the disk or in an LVM volume "
+            "group. If so, extend the partition and any LVM volumes as needed, and then the file "
+            "system."
+        )
         text = (
-            f"{guest.vm.short} had a disk enlarged, but {names} {inflect(guest.full, 'is', 'are')} "
-            f"nearly full. Its guest agent lists {format_bytes(guest.listed_size)} of file "
-            f"systems, and its virtual disks have {format_bytes(guest.virtual_disk_size)}. Check "
-            f"inside the guest whether {inflect(guest.full, names, 'one of those file systems')} "
-            "has room to grow on its disk. If so, extend the partition and the file system (with "
-            "LVM, also the volumes)."
+            f"{_describe_usage_and_coverage(group)} The rest of the disk space may be room to "
+            "grow, or hold swap or ZFS, which the guest agent does not list. "
+            f"{FULL_FILE_SYSTEM_NOTES['qemu']} {advice}"
         )
         yield Finding(Severity.WARNING, text)
+
+
+def _describe_usage_and_coverage(guests: list[VmFileSystems]) -> str:
+    if len(guests) == 1:
+        (guest,) = guests
+        return f"{_describe_full_file_systems(guest)} Its guest agent lists {_format_sizes(guest)}."
+    details = (f"with {_format_usages(guest)} ({_format_sizes(guest)})" for guest in guests)
+    problem = "have a nearly full file system"
+    return describe_shared_problem([guest.vm for guest in guests], problem, details)
+
+
+def _describe_full_file_systems(guest: VmFileSystems) -> str:
+    count = len(guest.full)
+    if count == 1:
+        return describe_full_file_system(guest.vm, guest.full[0])
+    return f"{guest.vm.label} has {count} nearly full file systems: {_format_usages(guest)}."
+
+
+def _format_usages(guest: VmFileSystems) -> str:
+    return join_truncated(
+        f"{quote(file_system.mountpoint)} at {format_percent(file_system.fullness)}"
+        for file_system in guest.full
+    )
+
+
+def _format_sizes(guest: VmFileSystems) -> str:
+    return (
+        f"{format_bytes(guest.listed_size)} of file systems on "
+        f"{format_bytes(sum(guest.virtual_disk_sizes))} of virtual disks"
+    )
 
 
 def _describe_unknown_usage(vms: list[Machine]) -> Iterator[str]:

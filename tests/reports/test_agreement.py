@@ -42,7 +42,7 @@ KIND = re.compile(
 NODE_STATE = re.compile(r"Node (\w+) is (?:offline|using|not re|online in)")
 STORAGE = re.compile(r'\w+: Storage "([^"]+)"(?: \(\w+\) is inactive on ([^.]+)| on (\w+))?')
 # The overview does not read guest agents or snapshots, and has only the last day's failures.
-ONLY_IN_DETAILS = re.compile(r"root disk of VM|enlarged|snapshots:|days ago|failed to start on")
+ONLY_IN_DETAILS = re.compile(r"root disk of VM|snapshots:|days ago|failed to start on")
 
 
 def list_problems(lines):

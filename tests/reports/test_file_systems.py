@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.faults import delay_response
+from tests.support.faults import add_finished_task, delay_response
 from tests.support.overrides import (
     ETHERNET,
     build_file_system,
@@ -12,8 +12,6 @@ from tests.support.overrides import (
     set_row,
 )
 from tests.support.periods import list_section
-from tests.support.scenarios import NOW
-from tests.support.tasks import add_task
 
 FSINFO = "/nodes/pve1/qemu/100/agent/get-fsinfo"
 NEXT_STEP = "At 100%, the guest's writes fail. Check inside the guest what uses the space."
@@ -26,17 +24,6 @@ HEALTHY_ROOT = build_file_system("/", 40, total=30)
 FULL_DATA = build_file_system("/mnt/media", 99, "xfs", total=500)
 EFI_PARTITION = build_file_system("/boot/efi", 1, "vfat", total=0.5)
 PASSED_THROUGH_DISK = "/dev/disk/by-id/ata-1,size=4T"
-
-
-def add_vm_task(kind, seconds_ago=60, status="OK"):
-    """Add a finished task of VM 100."""
-    time = NOW - seconds_ago
-    task = {"upid": f"UPID:pve1:{time}:{kind}", "node": "pve1", "type": kind, "id": "100"}
-    task |= {"user": "ops@pve", "status": status, "starttime": time, "endtime": time}
-    return add_task(task, [])
-
-
-RESIZE = add_vm_task("resize")
 
 
 def set_vm(reply, disk_sizes=(32,), vm_id=100, **options):
@@ -210,69 +197,88 @@ def test_a_full_file_system_is_reported_without_the_configuration(look_up):
     assert not notes
 
 
-@pytest.mark.parametrize("disk_sizes", [[64], [32, 32]], ids=["its only disk", "another disk"])
-def test_extending_a_partition_is_advised_only_if_its_disk_has_room(look_up, disk_sizes):
-    (_, advice), _ = look_up(set_vm([FULL_ROOT], disk_sizes), RESIZE)
-    assert advice == (
-        'WARNING: VM 100 (web) had a disk enlarged, but "/" is nearly full. Its guest agent lists '
-        "30.0 GiB of file systems, and its virtual disks have 64.0 GiB. Check inside the guest "
-        'whether "/" has room to grow on its disk. If so, extend the partition and the file system '
-        "(with LVM, also the volumes)."
+UBUNTU_LVM = [build_file_system("/", 97, total=48), build_file_system("/boot", 20, total=2)]
+
+
+@pytest.mark.parametrize("tasks", [[], [add_finished_task("resize", 100, 1)]], ids=["", "resized"])
+def test_a_full_root_on_half_of_its_disk_gets_the_sizes_and_the_advice(look_up, tasks):
+    (problem,), _ = look_up(set_vm(UBUNTU_LVM, [100]), *tasks)
+    assert problem == (
+        "WARNING: The root disk of VM 100 (web) on pve1 is 97% full. Its guest agent lists 50.0 "
+        "GiB of file systems on 100.0 GiB of virtual disks. The rest of the disk space may be room "
+        f"to grow, or hold swap or ZFS, which the guest agent does not list. {NEXT_STEP} Before "
+        'you enlarge a virtual disk, also check whether "/" has room to grow, on the disk or in an '
+        "LVM volume group. If so, extend the partition and any LVM volumes as needed, and then the "
+        "file system."
     )
 
 
-@pytest.mark.parametrize(
-    "state",
-    [
-        (set_vm([FULL_ROOT]), RESIZE),
-        (set_vm([FULL_ROOT], scsi1=PASSED_THROUGH_DISK), RESIZE),
-        (set_vm([FULL_ROOT], [64]),),
-        (set_vm([HEALTHY_ROOT], [64]), RESIZE),
-        (set_vm([FULL_ROOT], [64]), add_vm_task("qmmove")),
-        (
-            set_vm([FULL_ROOT], [64]),
-            add_vm_task("resize", status="shrinking disks is not supported"),
-        ),
-        (set_vm([FULL_ROOT], [64]), RESIZE, add_vm_task("qmrestore", seconds_ago=30)),
-    ],
-    ids=[
-        "already extended",
-        "a passed-through disk",
-        "no resize",
-        "not full",
-        "another task",
-        "a failed resize",
-        "restored since",
-    ],
-)
+STATES_WITHOUT_ADVICE = {
+    "ordinary ext4": set_vm([FULL_ROOT, EFI_PARTITION]),
+    "LVM across two disks": set_vm([FULL_ROOT], (16, 16)),
+    "a passed-through disk": set_vm([FULL_ROOT], scsi1=PASSED_THROUGH_DISK),
+    "a root beside a ZFS disk": set_vm([FULL_ROOT], (32, 500)),
+    "a full data disk": set_vm([HEALTHY_ROOT, FULL_DATA], (300, 500)),
+    "Windows": set_vm(
+        [build_file_system("C:\\", 97, "NTFS", total=31), *HARMLESS_REPLIES["Windows"][1:]]
+    ),
+    "Home Assistant OS": set_vm(
+        [build_file_system("/mnt/data", 97, total=29), HARMLESS_REPLIES["Home Assistant OS"][-1]]
+    ),
+    **{
+        path: set_vm([HEALTHY_ROOT, build_file_system(path, 97, total=1)], [100])
+        for path in ("/boot", "/boot/efi", "/efi")
+    },
+}
+
+
+@pytest.mark.parametrize("state", STATES_WITHOUT_ADVICE)
 def test_other_states_get_no_advice_to_extend(look_up, state):
-    problems, _ = look_up(*state)
-    assert "extend" not in " ".join(problems).lower()
+    (problem,), _ = look_up(STATES_WITHOUT_ADVICE[state])
+    assert problem.endswith(f"% full. {NEXT_STEP}")
 
 
+@pytest.mark.parametrize("other_disks", [[], [500]], ids=str)
 @pytest.mark.parametrize(("disk_size", "has_advice"), [(37, False), (38, True)])
-def test_a_disk_counts_as_filled_from_80_percent(look_up, disk_size, has_advice):
-    problems, _ = look_up(set_vm([FULL_ROOT], [disk_size]), RESIZE)
-    assert ("had a disk enlarged" in problems[-1]) is has_advice
+def test_a_disk_counts_as_filled_from_80_percent(look_up, disk_size, other_disks, has_advice):
+    (problem,), _ = look_up(set_vm([FULL_ROOT], [disk_size, *other_disks]))
+    assert ("room to grow" in problem) is has_advice
 
 
-def test_the_advice_does_not_guess_which_full_file_system_can_grow(look_up):
-    (_, advice), _ = look_up(set_vm([FULL_DATA, FULL_ROOT], (32, 1000)), RESIZE)
-    assert 'but "/", "/mnt/media" are nearly full.' in advice
-    assert "whether one of those file systems has room to grow" in advice
+def test_the_advice_names_only_the_file_systems_that_may_have_room(look_up):
+    (problem,), _ = look_up(set_vm([FULL_DATA, FULL_ROOT], (32, 1000)))
+    assert '2 nearly full file systems: "/" at 97%, "/mnt/media" at 99%.' in problem
+    assert 'whether "/mnt/media" has room to grow' in problem
+
+
+@pytest.mark.parametrize(("disk_sizes", "has_note"), [([500], False), ([32, 500], True)])
+def test_the_note_on_coverage_does_not_repeat_the_warning(look_up, disk_sizes, has_note):
+    _, notes = look_up(set_vm([FULL_ROOT], disk_sizes))
+    assert bool(notes) is has_note
+
+
+def add_vms(vm_ids, name, reply, disk_sizes=(32,)):
+    for vm_id in vm_ids:
+        row = {"vmid": vm_id, "name": name, "status": "running"}
+        yield set_resource(f"qemu/{vm_id}", type="qemu", node="pve1", **row)
+        yield set_row("/nodes/pve1/qemu", "vmid", vm_id, **row)
+        yield set_vm(reply, disk_sizes, vm_id)
+
+
+def test_thirty_vms_share_one_warning_with_the_advice_once(look_up):
+    vms = add_vms(range(500, 530), "ubuntu", UBUNTU_LVM, [100])
+    problems, _ = look_up(*vms, name="ubuntu", details=True)
+    (problem,) = (problem for problem in problems if "full" in problem)
+    assert problem.startswith(
+        'WARNING: 30 machines on pve1 have a nearly full file system: VM 500 (ubuntu) with "/" at '
+        "97% (50.0 GiB of file systems on 100.0 GiB of virtual disks), VM 501"
+    )
+    assert problem.count("extend") == 1
 
 
 def test_the_note_on_coverage_names_every_vm(look_up):
     vm_ids = range(500, 512)
-    overrides = []
-    for vm_id in vm_ids:
-        row = {"vmid": vm_id, "name": "zfs", "status": "running"}
-        overrides += [
-            set_resource(f"qemu/{vm_id}", type="qemu", node="pve1", **row),
-            set_row("/nodes/pve1/qemu", "vmid", vm_id, **row),
-            set_vm([EFI_PARTITION], vm_id=vm_id),
-        ]
-    _, (note,) = look_up(*overrides, name="zfs", details=True)
+    _, (note,) = look_up(*add_vms(vm_ids, "zfs", [EFI_PARTITION]), name="zfs", details=True)
     assert all(f"of disks in VM {vm_id} (zfs)" in note for vm_id in vm_ids)
 
 

@@ -6,7 +6,7 @@ from ...cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ...cluster.guests.machines import CREATION_LOCKS
 from ...cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import BROKEN, FULL, HA_STATES, Machine
+from ...models import BROKEN, FULL, HA_STATES, FileSystem, Machine
 from ...text.formatting import format_percent, group_by, inflect
 from ...text.names import describe_shared_problem, join_machine_labels
 from ...text.sanitize import quote
@@ -88,14 +88,21 @@ def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
     ]
     groups = group_by(full, lambda pair: (pair[0].type, pair[1].mountpoint))
     for (guest_type, mountpoint), group in groups.items():
-        name = "root disk" if mountpoint == "/" else f"file system {quote(mountpoint)}"
-        machines = [machine for machine, _ in group]
-        usages = [format_percent(disk.fullness) for _, disk in group]
-        text = f"The {name} of {machines[0].label} is {usages[0]} full."
+        text = describe_full_file_system(*group[0])
         if len(group) > 1:
-            details = (f"at {usage}" for usage in usages)
-            text = describe_shared_problem(machines, f"have a nearly full {name}", details)
+            problem = f"have a nearly full {_format_file_system(mountpoint)}"
+            details = (f"at {format_percent(disk.fullness)}" for _, disk in group)
+            text = describe_shared_problem([machine for machine, _ in group], problem, details)
         yield Finding(Severity.WARNING, f"{text} {FULL_FILE_SYSTEM_NOTES[guest_type]}")
+
+
+def describe_full_file_system(machine: Machine, file_system: FileSystem) -> str:
+    name = _format_file_system(file_system.mountpoint)
+    return f"The {name} of {machine.label} is {format_percent(file_system.fullness)} full."
+
+
+def _format_file_system(mountpoint: str) -> str:
+    return "root disk" if mountpoint == "/" else f"file system {quote(mountpoint)}"
 
 
 def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
