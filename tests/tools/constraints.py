@@ -109,4 +109,7 @@ def main() -> None:
     write_constraints(SERVER_CONSTRAINTS, server_pins, server_bounds)
     write_constraints(TEST_CONSTRAINTS, test_pins, list_bounds(test_versions, test_pins))
     write_setuptools_bound(format_bound(setuptools))
-    print("Renewed the bounds. To test the new versions, delete .venv and run bash .ci/run.")
+    print(
+        "Renewed the bounds. Check their wheels with .venv/bin/python -m tests.wheels. Then delete "
+        ".venv, and run bash .ci/run to test the new versions."
+    )
