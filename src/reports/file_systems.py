@@ -130,8 +130,8 @@ def _check_growable_file_systems(guests: list[VmFileSystems]) -> Iterator[Findin
             "system."
         )
         text = (
-            f"{_describe_usage_and_coverage(group)} The rest of the disk space may be room to "
-            "grow, or hold swap or ZFS, which the guest agent does not list. "
+            f"{_describe_usage_and_coverage(group)} The rest of the disk space may be unallocated, "
+            "or hold swap or ZFS, which the guest agent does not list. "
             f"{FULL_FILE_SYSTEM_NOTES['qemu']} {advice}"
         )
         yield Finding(Severity.WARNING, text)

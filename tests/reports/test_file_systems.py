@@ -205,8 +205,9 @@ def test_a_full_root_on_half_of_its_disk_gets_the_sizes_and_the_advice(look_up, 
     (problem,), _ = look_up(set_vm(UBUNTU_LVM, [100]), *tasks)
     assert problem == (
         "WARNING: The root disk of VM 100 (web) on pve1 is 97% full. Its guest agent lists 50.0 "
-        "GiB of file systems on 100.0 GiB of virtual disks. The rest of the disk space may be room "
-        f"to grow, or hold swap or ZFS, which the guest agent does not list. {NEXT_STEP} Before "
+        "GiB of file systems on 100.0 GiB of virtual disks. The rest of the disk space may be "
+        "unallocated, or hold swap or ZFS, which the guest agent does not list. "
+        f"{NEXT_STEP} Before "
         'you enlarge a virtual disk, also check whether "/" has room to grow, on the disk or in an '
         "LVM volume group. If so, extend the partition and any LVM volumes as needed, and then the "
         "file system."

@@ -98,13 +98,18 @@ def fetch_logs_of_last_results(
 
     The search is for the `due` backups, and for those that failed after the time `since`.
     """
+    failed = [task for task in history.list_tasks_active_since(0, ["vzdump"]) if task.failed]
+    last_failure = max((task.end_time for task in failed), default=0)
+    # A newer machine has had no failure, and the search for its first backup would read every log.
+    machines = [machine for machine in machines if owns_backup(history, machine, "", last_failure)]
     tasks_by_vm_id = {machine.vm_id: list_backup_tasks(history, machine) for machine in machines}
-    recent = reversed(history.list_tasks_active_since(since, ["vzdump"]))
-    logs = _fetch_latest_logs(history.reader, [[task for task in recent if task.failed]])
+    recent = [task for task in reversed(failed) if task.end_time >= since]
+    logs = _fetch_latest_logs(history.reader, [recent])
     slow_nodes = _list_slow_nodes(logs)
     searches = {
         (vm_id, storage): [task for task in tasks_by_vm_id[vm_id] if task.node not in slow_nodes]
         for vm_id, storage in due.keys() | _list_failures(logs, tasks_by_vm_id)
+        if vm_id in tasks_by_vm_id
     }
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=True)
     return _filter_and_sort(history, logs, machines)

@@ -185,24 +185,25 @@ def find_failed_outcomes(
 
 def fetch_current_failures(
     history: TaskHistory, machines: list[Machine], due: DueBackups, logs: list[BackupLog]
-) -> Iterator[BackupOutcome]:
-    """Yield the failed last backups that are recent, or that a job will repeat.
+) -> Iterator[tuple[BackupOutcome, BackupLog]]:
+    """Yield the failed last backups that are recent or that a job will repeat, with their logs.
 
-    Unlike in `fetch_backup_outcome`, a run that was missed or is still running ends no failure.
+    Unlike in `fetch_backup_outcome`, a job's failure outlasts a run that was missed or is running.
     """
     for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
-        is_recent = outcome.last.end_time >= history.reader.now - RECENT_FAILURE_AGE
-        if (key := (outcome.machine.vm_id, outcome.storage)) not in due:
-            if is_recent:
-                yield outcome
-            continue
-        job, machine = due[key]
-        run = _find_unfinished_run(history, job, machine, logs, outcome.last)
-        if run and run.error:  # a later run has failed as a whole
-            continue
-        is_current = is_recent or outcome.last.end_time >= job.missed_before
-        if is_current or _probe_last_run_on_record(history, job, machine, logs, outcome.last):
-            yield outcome
+        machine, last = outcome.machine, outcome.last
+        log = next(log for log in logs if log.results.get(machine.vm_id) is last)
+        is_current = last.end_time >= history.reader.now - RECENT_FAILURE_AGE
+        if (machine.vm_id, outcome.storage) in due:
+            job, _ = due[machine.vm_id, outcome.storage]
+            run = _find_unfinished_run(history, job, machine, logs, last)
+            if run and run.error:  # a later run has failed as a whole
+                continue
+            is_current |= last.end_time >= job.missed_before
+            if log.is_scheduled and not is_current:
+                is_current = _probe_last_run_on_record(history, job, machine, logs, last)
+        if is_current:
+            yield outcome, log
 
 
 def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:

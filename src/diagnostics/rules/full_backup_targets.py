@@ -16,7 +16,7 @@ from ...cluster.storage.storages import has_run_out, list_node_storages
 from ...cluster.tasks.task_lists import NODE_TASKS, fetch_node_history, parse_tasks
 from ...cluster.tasks.vzdump_log import BackupResult
 from ...models import Machine, Storage
-from ...text.formatting import inflect
+from ...text.formatting import inflect, join_present
 from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote
 from ...text.times import TimeFormatter
@@ -29,7 +29,7 @@ from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures
 from .base import Finding, Severity, record_errors_as_unchecked
 from .storages import RULES as SPACE_RULES
 
-GAP_LABEL = "failed backups"
+GAP_LABEL = "backup results"
 # This list is much shorter than NODE_TASKS. It also has running tasks, and those with warnings.
 HAS_FAILED_BACKUP: Endpoint[bool] = Endpoint(
     "nodes/{node}/tasks?typefilter=vzdump&errors=1&source=all&limit=2000",
@@ -41,9 +41,10 @@ HAS_FAILED_BACKUP: Endpoint[bool] = Endpoint(
 # A Backup Server stores only new chunks, and keeps those of a failed backup until it collects
 # its garbage.
 ARCHIVE_EXPLANATION = (
-    "A storage can show free space and still be too full, because vzdump writes a new backup "
-    "before it prunes old ones, and removes a failed one."
+    "A storage can show free space and still be too full, because vzdump deletes an incomplete "
+    "backup, and a new backup must fit before old ones are pruned."
 )
+RECURRENCE_WARNING = "The next backup can fail too."  # a near date must not read as time to spare
 LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or back up to a larger storage."
 
 
@@ -69,7 +70,7 @@ def fetch_space_failures(reader: ClusterReader) -> list[SpaceFailure]:
     failures: list[SpaceFailure] = []
     with record_errors_as_unchecked(reader, GAP_LABEL):
         reader.prefetch(HAS_FAILED_BACKUP, nodes=reader.online)
-        nodes = [node for node in reader.online if not reader.fetch_error(HAS_FAILED_BACKUP, node)]
+        nodes = [node for node in reader.nodes if not reader.fetch_error(HAS_FAILED_BACKUP, node)]
         if any(reader.fetch(HAS_FAILED_BACKUP, node) for node in nodes):
             failures.extend(_fetch_failures_from_logs(reader, nodes))
     return failures
@@ -82,8 +83,7 @@ def _fetch_failures_from_logs(reader: ClusterReader, nodes: list[str]) -> Iterat
     due = find_due_backups(fetch_backup_jobs(reader, machines))
     history = fetch_node_history(reader, nodes)
     logs = fetch_logs_of_last_results(history, machines, due, reader.now - RECENT_FAILURE_AGE)
-    for outcome in fetch_current_failures(history, machines, due, logs):
-        log = next(log for log in logs if log.results.get(outcome.machine.vm_id) is outcome.last)
+    for outcome, log in fetch_current_failures(history, machines, due, logs):
         if outcome.last.full_target_error and log.is_storage_certain:
             yield SpaceFailure(outcome.machine, log.task.node, log.storage, outcome.last)
 
@@ -129,7 +129,7 @@ def add_full_targets(
     for finding in about_space:
         if group := [target for target in unreported if _concerns(finding, target)]:
             unreported = [target for target in unreported if target not in group]
-            findings[findings.index(finding)] = _prepend_failures(finding, group, times)
+            findings[findings.index(finding)] = _add_failures(finding, group, times)
     return sorted(findings, key=lambda finding: finding.severity)
 
 
@@ -138,24 +138,24 @@ def _concerns(finding: Finding, target: FullTarget) -> bool:
 
 
 def _build_advice_finding(target: FullTarget) -> Finding:
-    """Build the part of a finding that follows the failures."""
+    """Build a finding about the space alone, for `_add_failures` to complete."""
     sentences = []
-    if len(target.space) > 1:
-        names = format_storage_names(storage.storage for storage in target.space)
-        sentences.append(f"The free space is shared by {names}.")
     if target.storage.active:  # du would hang on a dead mount
         sentences.append(advise_on_space(target.space, can_be_trimmed=False))
-    sentences.append(LARGER_TARGET_ADVICE)
+    if len(target.space) > 1:
+        names = format_storage_names(storage.storage for storage in target.space)
+        sentences.append(f"The free space is shared by {names}, so any of them can fill it.")
     return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))
 
 
-def _prepend_failures(finding: Finding, targets: list[FullTarget], times: TimeFormatter) -> Finding:
+def _add_failures(finding: Finding, targets: list[FullTarget], times: TimeFormatter) -> Finding:
     sentences = [_describe_failures(target, times) for target in targets]
     if any(target.storage.type != "pbs" for target in targets):
         sentences.append(ARCHIVE_EXPLANATION)
+    sentences += [RECURRENCE_WARNING, finding.text, LARGER_TARGET_ADVICE]
     return finding._replace(
         severity=min(finding.severity, Severity.WARNING),
-        text=" ".join([*sentences, finding.text]),
+        text=join_present(*sentences, separator=" "),
     )
 
 

@@ -50,6 +50,11 @@ def back_up_manually(time, error=None, options="--storage usb"):
     )
 
 
+def create_guest(task_type, vm_id):
+    task = {"upid": "UPID:pve:1", "node": "pve", "type": task_type, "id": vm_id, "status": "OK"}
+    return add_task(task | {"starttime": NOW - HOUR, "endtime": NOW - HOUR}, [])
+
+
 def set_usage(used, growth_per_day=0, name="usb"):
     """Give a storage of 1,000 GiB a usage and a constant growth, in GiB."""
     return set_history(name, lambda age: (1000, used - growth_per_day * age / DAY))
@@ -97,7 +102,8 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
     assert warning == (
         'WARNING: Storage "usb" on pve had no room for the backup of CT 200 (dns), which failed at '
         f'13:11 (8 h ago): "{ZSTD_ERROR}". A storage can show free space and still be too full, '
-        "because vzdump writes a new backup before it prunes old ones, and removes a failed one. "
+        "because vzdump deletes an incomplete backup, and a new backup must fit before old ones "
+        "are pruned. The next backup can fail too. "
         "Run du in the storage's directory on pve to see what uses the space. If a backup still "
         "does not fit, add space or back up to a larger storage."
     )
@@ -158,19 +164,16 @@ PAST_FAILURES = {
         add_failed_backup(LAST_NIGHT, STORAGE_DOWN, node="pve"),
     ],
     "an old manual backup": [back_up_manually(NOW - 20 * DAY, FULL_TARGET), *OTHER_JOB],
+    "an old manual backup and a new job": [
+        back_up_manually(NOW - 20 * DAY, FULL_TARGET),
+        add_job(),
+    ],
     "a guest that left the job": [add_job(vmid="201"), *FAILURES[2:]],
     "a removed guest": [
         add_job(vmid="299"),
         add_backup_task(LAST_NIGHT, 299, node="pve", options="--storage usb", _299=FULL_TARGET),
     ],
-    "a reused ID": [
-        *NIGHTLY,
-        add_task(
-            {"upid": "UPID:pve:1", "node": "pve", "type": "vzcreate", "id": "200", "status": "OK"}
-            | {"user": "root@pam", "starttime": NOW - HOUR, "endtime": NOW - HOUR},
-            [],
-        ),
-    ],
+    "a reused ID": [*NIGHTLY, create_guest("vzcreate", 200)],
 }
 
 
@@ -246,6 +249,8 @@ def test_a_near_date_stays_and_its_notice_becomes_a_warning(run):
     (warning,) = list_section(answer, "Problems")
     assert warning.startswith('WARNING: Storage "usb" on pve had no room')
     assert f"full in about {get_outlook(answer)[0]} days" in warning
+    assert "The next backup can fail too." in warning
+    assert warning.endswith("add space or back up to a larger storage.")
 
 
 def test_the_finding_of_a_zfs_pool_has_the_failure(run):
@@ -274,9 +279,9 @@ def test_two_storages_on_one_drive_share_the_warning(run, second):
     elsewhere = set_row("/storage", "storage", "usb", path="/srv/backup")
     answer, _ = run(*NIGHTLY, *second, *set_usage(790, 2, "local"), elsewhere)
     (warning,) = list_section(answer, "Problems")
-    assert 'The free space is shared by storages "local", "usb".' in warning
+    assert 'The free space is shared by storages "local", "usb", ' in warning
     assert warning.count("had no room") == 1 + len(second)
-    assert warning.count("vzdump writes") == 1
+    assert warning.count("vzdump deletes") == 1
     assert get_outlook(answer) == get_outlook(answer, "local") == (None, None)
 
 
@@ -292,7 +297,7 @@ def test_a_backup_server_gets_no_explanation_about_archives(monkeypatch):
     )
     (warning,) = list_warnings(answer)
     assert "inserting chunk on store 'main' failed" in warning
-    assert "vzdump writes" not in warning
+    assert "vzdump deletes" not in warning
 
 
 def test_the_client_withholds_the_date_too(run):
@@ -339,7 +344,8 @@ FAULTS = {
 def test_unreadable_tasks_and_logs_are_listed_as_not_checked(run, paths, fault):
     answer, replay = run(*NIGHTLY, *map(FAULTS[fault], paths))
     assert_unaffected(answer)
-    assert "backups" in " ".join(list_section(answer, "Not checked"))
+    subject = "backup results: " if TASKS in paths else "backups: "
+    assert subject in " ".join(list_section(answer, "Not checked"))
     assert replay.clock.now < 5
 
 
@@ -355,13 +361,14 @@ def test_a_hung_cluster_list_does_not_hold_the_warning_up(run, path):
     assert replay.clock.now < 5
 
 
-def test_the_search_stops_at_the_last_result(run):
-    _, replay = run(*NIGHTLY)
+def test_the_search_stops_at_the_last_result_and_skips_a_new_guest(run):
+    _, replay = run(add_job(vmid="100,200,201"), *FAILURES, create_guest("qmcreate", 100))
     assert {path for path in replay.source_by_path if path.endswith("/log")} == set(LOGS[:2])
 
 
 def test_without_a_failure_each_online_node_gets_one_request(monkeypatch):
-    _, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
+    answer, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
+    assert "backup results, disk health, storage status on pve3: offline" in answer.text
     paths = [path for path in replay.source_by_path if "tasks" in path or "backup" in path]
     assert [path.partition("?")[0] for path in paths] == ["/nodes/pve1/tasks", "/nodes/pve2/tasks"]
 
