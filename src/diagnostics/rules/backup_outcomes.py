@@ -200,7 +200,9 @@ def fetch_current_failures(
             if run and run.error:  # a later run has failed as a whole
                 continue
             is_current |= last.end_time >= job.missed_before
-            if log.is_scheduled and not is_current:
+            # A manual backup may be a retry of the job's run, or much older than the job.
+            due_count = sum(time > last.end_time for time in job.due_times)
+            if (log.is_scheduled or due_count <= 1) and not is_current:
                 is_current = _probe_last_run_on_record(history, job, machine, logs, last)
         if is_current:
             yield outcome, log

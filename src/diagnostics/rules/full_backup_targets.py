@@ -41,11 +41,11 @@ HAS_FAILED_BACKUP: Endpoint[bool] = Endpoint(
 # A Backup Server stores only new chunks, and keeps those of a failed backup until it collects
 # its garbage.
 ARCHIVE_EXPLANATION = (
-    "A storage can show free space and still be too full, because vzdump deletes an incomplete "
+    "A storage with free space can be too full, because vzdump deletes an incomplete "
     "backup, and a new backup must fit before old ones are pruned."
 )
 RECURRENCE_WARNING = "The next backup can fail too."  # a near date must not read as time to spare
-LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or back up to a larger storage."
+LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or use a larger storage."
 
 
 class SpaceFailure(NamedTuple):

@@ -101,11 +101,11 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
     (warning,) = list_section(answer, "Problems")
     assert warning == (
         'WARNING: Storage "usb" on pve had no room for the backup of CT 200 (dns), which failed at '
-        f'13:11 (8 h ago): "{ZSTD_ERROR}". A storage can show free space and still be too full, '
+        f'13:11 (8 h ago): "{ZSTD_ERROR}". A storage with free space can be too full, '
         "because vzdump deletes an incomplete backup, and a new backup must fit before old ones "
         "are pruned. The next backup can fail too. "
         "Run du in the storage's directory on pve to see what uses the space. If a backup still "
-        "does not fit, add space or back up to a larger storage."
+        "does not fit, add space or use a larger storage."
     )
     assert warning in answer.data["notes"]
     assert "79% of 1000.0 GiB used, 210.0 GiB free; for backup" in answer.text
@@ -141,11 +141,17 @@ RUNNING = {"status": "RUNNING", "endtime": None, "end": ("INFO: status = running
         [],
         [add_backup_task(LAST_NIGHT, node="pve", options="200 201 --storage usb", **RUNNING)],
         [back_up_manually(NOW - HOUR, options="--storage nas")],
+        [back_up_manually(LAST_NIGHT - DAY + HOUR, FULL_TARGET)],
     ],
-    ids=["a missed run", "a run in progress", "a good backup elsewhere"],
+    ids=["a missed run", "a run in progress", "a good backup elsewhere", "a failed retry"],
 )
 def test_the_warning_stays_until_there_is_a_later_result(run, since):
     answer, _ = run(add_job(), *FAILURES[1:], *since)
+    assert len(list_warnings(answer)) == 1
+
+
+def test_a_jobs_failure_outlasts_several_missed_runs(run):
+    answer, _ = run(add_job(), *FAILURES[5:])
     assert len(list_warnings(answer)) == 1
 
 
@@ -250,7 +256,7 @@ def test_a_near_date_stays_and_its_notice_becomes_a_warning(run):
     assert warning.startswith('WARNING: Storage "usb" on pve had no room')
     assert f"full in about {get_outlook(answer)[0]} days" in warning
     assert "The next backup can fail too." in warning
-    assert warning.endswith("add space or back up to a larger storage.")
+    assert warning.endswith("add space or use a larger storage.")
 
 
 def test_the_finding_of_a_zfs_pool_has_the_failure(run):
