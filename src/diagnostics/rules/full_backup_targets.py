@@ -70,7 +70,7 @@ def fetch_space_failures(reader: ClusterReader) -> list[SpaceFailure]:
     failures: list[SpaceFailure] = []
     with record_errors_as_unchecked(reader, GAP_LABEL):
         reader.prefetch(HAS_FAILED_BACKUP, nodes=reader.online)
-        nodes = [node for node in reader.nodes if not reader.fetch_error(HAS_FAILED_BACKUP, node)]
+        nodes = [node for node in reader.online if not reader.fetch_error(HAS_FAILED_BACKUP, node)]
         if any(reader.fetch(HAS_FAILED_BACKUP, node) for node in nodes):
             failures.extend(_fetch_failures_from_logs(reader, nodes))
     return failures
@@ -86,6 +86,14 @@ def _fetch_failures_from_logs(reader: ClusterReader, nodes: list[str]) -> Iterat
     for outcome, log in fetch_current_failures(history, machines, due, logs):
         if outcome.last.full_target_error and log.is_storage_certain:
             yield SpaceFailure(outcome.machine, log.task.node, log.storage, outcome.last)
+
+
+def record_offline_writers(reader: ClusterReader, storages: list[Storage]) -> None:
+    """Record a gap for each offline node whose backups to a shared storage may have failed."""
+    for storage in storages:
+        if storage.shared and "backup" in storage.content:
+            for node in reader.offline.intersection(storage.nodes):
+                reader.gaps.add(GAP_LABEL, "offline", node)
 
 
 def fetch_full_targets(

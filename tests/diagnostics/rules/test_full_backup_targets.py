@@ -373,10 +373,16 @@ def test_the_search_stops_at_the_last_result_and_skips_a_new_guest(run):
 
 
 def test_without_a_failure_each_online_node_gets_one_request(monkeypatch):
-    answer, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
-    assert "backup results, disk health, storage status on pve3: offline" in answer.text
+    _, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
     paths = [path for path in replay.source_by_path if "tasks" in path or "backup" in path]
     assert [path.partition("?")[0] for path in paths] == ["/nodes/pve1/tasks", "/nodes/pve2/tasks"]
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+def test_an_offline_nodes_backups_matter_only_for_a_shared_storage(ask, is_shared):
+    storage = set_storage("local", "pve3", shared=int(is_shared), content="backup")
+    text = ask(PVE3_OFFLINE, storage, tool="list_storage").text
+    assert ("backup results, disk health, storage status on pve3: offline" in text) is is_shared
 
 
 def test_logs_that_hang_do_not_block_the_configurations(proxmox, monkeypatch):
