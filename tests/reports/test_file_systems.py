@@ -258,6 +258,13 @@ def test_the_note_on_coverage_does_not_repeat_the_warning(look_up, disk_sizes, h
     assert bool(notes) is has_note
 
 
+def test_vms_with_different_advice_share_no_warning(look_up):
+    vms = set_vm(UBUNTU_LVM, [100]), set_vm([HEALTHY_ROOT, FULL_DATA], (32, 1000), 112)
+    (root, data), _ = look_up(*vms, name="100 112")
+    assert 'whether "/" has room' in root
+    assert 'whether "/mnt/media" has room' in data
+
+
 def add_vms(vm_ids, name, reply, disk_sizes=(32,)):
     for vm_id in vm_ids:
         row = {"vmid": vm_id, "name": name, "status": "running"}

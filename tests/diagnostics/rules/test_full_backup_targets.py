@@ -13,6 +13,7 @@ from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_machine, set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.replay import Replay
 from tests.support.scenarios import NOW as CLUSTER_NOW
 from tests.support.scenarios import healthy_scenario
 from tests.support.storage_series import GIB, NOW, STATE, find_storage, set_history
@@ -260,12 +261,7 @@ def test_a_near_date_stays_and_its_notice_becomes_a_warning(run):
 
 
 def test_the_finding_of_a_zfs_pool_has_the_failure(run):
-    pool = {"name": "tank", "health": "ONLINE", "size": 2000 * GIB, "alloc": 1720 * GIB}
-    answer, _ = run(
-        *NIGHTLY,
-        set_response("/nodes/pve/disks/zfs", [pool]),
-        set_row("/storage", "storage", "usb", path="/tank/backup"),
-    )
+    answer, _ = run(*NIGHTLY, *put_on_one_pool(1720))
     (warning,) = list_section(answer, "Problems")
     assert warning.startswith('WARNING: Storage "usb" on pve had no room')
     assert 'ZFS pool "tank" on pve is 86% full.' in warning
@@ -289,6 +285,83 @@ def test_two_storages_on_one_drive_share_the_warning(run, second):
     assert warning.count("had no room") == 1 + len(second)
     assert warning.count("vzdump deletes") == 1
     assert get_outlook(answer) == get_outlook(answer, "local") == (None, None)
+
+
+def test_another_drive_keeps_its_date(run):
+    answer, _ = run(*NIGHTLY, *set_usage(600, 2, "nas"))
+    assert get_outlook(answer) == (None, None)
+    assert get_outlook(answer, "nas")[0] > 30
+
+
+def put_on_one_pool(allocated):
+    """Put "usb" and "local" on a ZFS pool of 2,000 GiB."""
+    pool = {"name": "tank", "health": "ONLINE", "size": 2000 * GIB, "alloc": allocated * GIB}
+    return [
+        set_response("/nodes/pve/disks/zfs", [pool]),
+        *(set_row("/storage", "storage", name, path=f"/tank/{name}") for name in ("usb", "local")),
+    ]
+
+
+def test_another_dataset_with_the_same_free_space_loses_its_date(run):
+    state = [*put_on_one_pool(1200), *set_history("local", lambda age: (610, 400))]
+    assert get_outlook(run(*state)[0], "local")[0] > 30
+    assert get_outlook(run(*state, *NIGHTLY)[0], "local") == (None, None)
+
+
+def test_a_critical_finding_stays_critical(run):
+    exhausted = set_storage("local", content="images", total=GIB, used=GIB, avail=0)
+    (finding,) = list_warnings(run(*NIGHTLY, *put_on_one_pool(1720), exhausted)[0])
+    assert finding.startswith("CRITICAL: ")
+
+
+def test_the_warning_comes_before_a_notice(run):
+    answer, _ = run(*NIGHTLY, *set_usage(700, 15, "nas"))
+    levels = [line.partition(":")[0] for line in list_section(answer, "Problems")]
+    assert levels == ["WARNING", "NOTICE"]
+
+
+def test_the_latest_error_is_quoted(run):
+    error = f"gzip: stdout: {NO_SPACE}"
+    (warning,) = list_warnings(run(back_up(error=FULL_TARGET, _201=error))[0])
+    assert error in warning
+
+
+def test_an_earlier_failure_elsewhere_does_not_hide_a_manual_one(run):
+    earlier = back_up_manually(NOW - 9 * HOUR, BROKEN_PIPE, "--storage nas")
+    later = [back_up_manually(NOW - hours * HOUR, options="--storage nas") for hours in (1, 2)]
+    assert list_warnings(run(earlier, back_up_manually(NOW - 3 * HOUR, FULL_TARGET), *later)[0])
+
+
+def test_an_unreadable_manual_log_does_not_hide_the_failure_of_the_last_run(run):
+    lost = set_response(build_log_path(NOW - HOUR), None, 500)
+    manual = back_up_manually(NOW - HOUR, options="--storage nas")
+    assert list_warnings(run(*WEEKLY, manual, lost)[0])
+
+
+def test_the_log_of_an_old_manual_failure_is_not_read(run):
+    _, replay = run(back_up_manually(NOW - 20 * DAY, FULL_TARGET))
+    assert not [path for path in replay.source_by_path if path.endswith("/log")]
+
+
+def test_a_running_server_notices_a_failure_and_its_end(run):
+    answer, replay = run()
+    assert_unaffected(answer)
+
+    def ask_later(*overrides):
+        state = build_recorded_call(STATE, -1, forget_backups, *SLOW_GROWTH, *overrides)
+        replay.before = Replay(state.recorded).before
+        replay.clock.sleep(11)
+        return call_tool("list_storage")
+
+    assert list_warnings(ask_later(*NIGHTLY))
+    assert_unaffected(ask_later(*NIGHTLY, back_up_manually(NOW - HOUR)))
+
+
+def test_the_warning_is_not_mixed_up_with_inactive_storages(run):
+    inactive = [set_storage(name, active=0, total=0, used=0) for name in ("usb", "local")]
+    (warning,) = list_warnings(run(*NIGHTLY, *inactive)[0])
+    assert "inactive" not in warning
+    assert '"local"' not in warning
 
 
 def test_an_inactive_storage_gets_no_advice_that_touches_its_mount(run):
@@ -319,6 +392,27 @@ def test_a_local_storage_is_blamed_only_on_the_node_of_the_task(ask, node):
     answer = ask(failure, set_machine("lxc/200", node=node), tool="list_storage")
     (warning,) = list_warnings(answer)
     assert warning.startswith('WARNING: Storage "local" on pve1 had no room')
+
+
+def test_the_client_withholds_a_shared_date_after_a_failure_on_another_node(ask):
+    week = [
+        {"time": CLUSTER_NOW - age, "total": 1000 * GIB, "used": (790 - 2 * age / DAY) * GIB}
+        for age in range(7 * DAY, 0, -HOUR // 2)
+    ]
+    nas = {"type": "nfs", "shared": 1, "active": 1, "total": 1000 * GIB, "used": 790 * GIB}
+
+    def fetch_date(error):
+        ask(
+            set_row("/nodes/pve2/storage", "storage", "nas", **nas),
+            set_response("/nodes/pve2/storage/nas/rrddata?timeframe=week", week),
+            back_up(CLUSTER_NOW - HOUR, error, "nas", "pve1"),
+            tool="list_storage",
+        )
+        storages = ProxmoxClient().get_storage_status("pve2")
+        return next(storage.full_in_days for storage in storages if storage.storage == "nas")
+
+    assert fetch_date(error=None) > 30
+    assert fetch_date(error=FULL_TARGET) is None
 
 
 def test_many_guests_on_a_shared_storage_get_one_short_warning(ask):
