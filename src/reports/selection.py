@@ -191,4 +191,5 @@ class Selection:
             snapshot=snapshot,
             has_few_machines=self.has_few_machines,
             has_details=self.is_detailed,
+            short_list=() if self.has_many_machines else self.live,
         )

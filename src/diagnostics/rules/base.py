@@ -72,6 +72,7 @@ class RuleContext:
         topic: The widest topic that the call is about.
         has_few_machines: The list is short enough to read the logs of successful tasks.
         has_details: The list has details, so it reads the RRD data of each stopped machine.
+        short_list: The live machines of a list of up to 10, whose configurations it reads anyway.
         too_full: The storages whose space had no room for a backup. Only list_storage sets it.
     """
 
@@ -86,6 +87,7 @@ class RuleContext:
         horizon: float | None = None,
         has_few_machines: bool = False,
         has_details: bool = False,
+        short_list: Sequence[Machine] = (),
         too_full: NodeStorages = (),
     ) -> None:
         """Pass all machines and their history as `snapshot` if they have been fetched already.
@@ -99,6 +101,7 @@ class RuleContext:
         self.selected_machines = selected_machines
         self.has_few_machines = has_few_machines
         self.has_details = has_details
+        self.short_list = short_list
         self.too_full = too_full
         self._horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait

@@ -1,9 +1,9 @@
-"""Report storages that are inactive, and the running machines that use them."""
+"""Report storages that are inactive, and the machines that use them."""
 
 from collections.abc import Iterator
 
 from ...cluster.guests.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
-from ...cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
 from ...cluster.guests.machines import fetch_machines
 from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.storage.status import probe_may_have_dead_mount
@@ -57,6 +57,7 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
         nodes = sorted(storage.nodes[0] for storage in group)
         text = join_present(
             f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}.",
+            _explain_isos(context, name, nodes),
             describe_stopped_servers([s for s in servers if s.storage["storage"] == name]),
             _explain_inactive_storage(context, group[0], nodes),
             separator=" ",
@@ -70,6 +71,28 @@ def _fetch_current_machines(context: RuleContext, inactive: list[Storage]) -> li
         return context.fetch_all_machines()
     nodes = {s.nodes[0] for s in inactive if holds_guest_disks(s) or s.type in TYPES_WITH_PATH}
     return fetch_machines(context.reader, nodes)
+
+
+def _explain_isos(context: RuleContext, storage: str, nodes: list[str]) -> str:
+    """Name a short list's VMs on `nodes` that have an ISO from a storage, or return "" if none has.
+
+    Their start is not certain to fail: a hookscript may wake the NAS, an eject may be pending, and
+    Proxmox also reports a slow share as inactive.
+    """
+    machines = [m for m in context.short_list if m.node in nodes and not m.template]
+    drives_by_vm = {}
+    for machine, config in fetch_machines_with_configs(context.reader, machines):
+        isos = [v for v in config.volumes if v.kind is VolumeKind.ISO and v.storage == storage]
+        if isos:
+            drives_by_vm[machine.short] = " and ".join(iso.option for iso in isos)
+    if not drives_by_vm:
+        return ""
+    risk = "next start, also in a reboot, can fail without the storage"
+    if len(drives_by_vm) == 1:
+        vm, drives = drives_by_vm.popitem()
+        return f"{vm} has an ISO from this storage in {drives}, so its {risk}."
+    vms = ", ".join(f"{vm} in {drives}" for vm, drives in drives_by_vm.items())
+    return f"These VMs have an ISO from this storage, so their {risk}: {vms}."
 
 
 def _explain_inactive_storage(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
