@@ -30,7 +30,7 @@ class Throttle:
         shares_rrd_queue: Send all requests for the RRD data of nodes and guests through one queue.
         throttles_all_guest_requests: Throttle every request about a guest, per node.
         has_log_queues: Give each node's task logs their own queue, so that logs that hang block no
-            other request. To keep a node's limit, the call must read the logs first.
+            other request. Both queues can be busy at once, which doubles a node's limit.
     """
 
     def __init__(self) -> None:

@@ -31,8 +31,8 @@ from .backups import (
 )
 from .runs import fetch_runs_of_other_jobs
 
-# Logs are fetched in growing batches, 30 per node: an hourly job for other machines leaves 24 logs
-# between two runs of a nightly job.
+# Each search, for one machine and storage, fetches growing batches that add up to 30 logs per node:
+# an hourly job for other machines leaves 24 logs between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
 Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and storage
