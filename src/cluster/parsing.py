@@ -29,6 +29,19 @@ MIN_MEMORY_DIFFERENCE_RATIO = 0.1
 MIN_MEMORY_DIFFERENCE = 512 * 1024**2
 
 
+class BalloonInfo(TypedDict, total=False):
+    """The last report of a VM's balloon driver."""
+
+    last_update: Number  # missing while the device is reset, as in a guest that sleeps or reboots
+    total_mem: Number  # missing on FreeBSD, and on Windows without the balloon service
+
+
+class DriveStatistics(TypedDict, total=False):
+    """QEMU's counters for one drive of a VM. A backup does not change them."""
+
+    idle_time_ns: Number  # since the last request; missing if the drive was never used
+
+
 class GuestStatus(ResourceRow, total=False):
     """A row of a node's guest list, or the response of a guest's status/current."""
 
@@ -37,6 +50,8 @@ class GuestStatus(ResourceRow, total=False):
     ha: dict[str, Flag]
     balloon: Number  # the bytes that ballooning has left a VM
     freemem: Number  # only if the guest reports it; `mem` is then the guest's total minus this
+    ballooninfo: BalloonInfo
+    blockstat: dict[str, DriveStatistics]  # by drive, such as scsi0
 
 
 class StorageRow(TypedDict, total=False):

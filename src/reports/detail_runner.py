@@ -6,6 +6,7 @@ A detail fetcher is a function that fetches one kind of extra data, such as back
 from collections.abc import Callable
 from functools import partial
 
+from ..cluster.guests.heartbeat import FREEZE_GAP_LABEL
 from ..diagnostics.rules.base import (
     Finding,
     Rule,
@@ -23,6 +24,7 @@ from .activity import fetch_activity
 from .address_conflicts import fetch_address_conflicts
 from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
+from .frozen_vms import fetch_frozen_vms
 from .machine_notes import fetch_machine_notes
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot.advice import (
@@ -91,7 +93,7 @@ def fetch_details(selection: Selection) -> Details:
         details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:
         details.merge(worker.result())
-    # The searches come last, or their requests could crowd out those of the rules.
+    # The searches come after the rules, whose requests they could otherwise crowd out.
     if not selection.has_many_machines:
         details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
     if selection.has_reboot_advice:
@@ -100,6 +102,8 @@ def fetch_details(selection: Selection) -> Details:
         details.merge(outcomes)
     elif selection.is_detailed:
         details.merge(run_fetcher(machine_details.fetch_served_storage_details, selection))
+    if selection.is_detailed:  # no other check needs the queue for RRD data any more
+        details.merge(run_fetcher(fetch_frozen_vms, selection, FREEZE_GAP_LABEL))
     _record_silent_gaps(selection)
     details.notes += _describe_omissions(selection, context.topic)
     return details

@@ -9,6 +9,7 @@ from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
 from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
+from ..diagnostics.usage.silence import build_silence
 from ..models import Usage
 from ..text.period import Span
 from ..transport.connection import parse_node_from_path
@@ -57,6 +58,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     analysis = fetch_analysis(history, period, nodes, selection.all_machines, machines)
     usage_by_path = fetch_usage(reader, period, analysis.machines)
     stopped_ids = fetch_stopped_before(history, machines, period.start)
+    times = reader.fetch_time_formatter()
 
     details = Details(peaks=analysis.peaks, resolution=analysis.resolution)
     measured = []
@@ -70,9 +72,11 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
                 usage.may_have_run = True
             root_disk = analysis.machines[machine.path].root_disk
             if root_disk and machine.type == "lxc" and selection.has_few_machines:
-                times = reader.fetch_time_formatter()
                 usage.root_disk_first = build_measurement(root_disk.first, times)
                 usage.root_disk_last = build_measurement(root_disk.last, times)
+            silence = analysis.machines[machine.path].silence
+            if silence and machine.type == "qemu":  # a container on ZFS never shows disk I/O
+                usage.silence = build_silence(silence, times)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)
 

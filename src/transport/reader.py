@@ -73,6 +73,13 @@ class ClusterReader:
         self._requests: dict[CacheKey, PendingRequest] = {}
         self._lock = RLock()  # a request at the gate starts other requests
 
+    def with_timeout(self, timeout: float) -> "ClusterReader":
+        """Return a reader that uses the same queues, but has its own deadline and gaps."""
+        reader = ClusterReader(self.api, timeout)
+        reader.throttle = self.throttle
+        reader._lock = self._lock  # the throttle is not thread-safe
+        return reader
+
     @property
     def now(self) -> float:
         """Proxmox's time in seconds since 1970. The value is constant during a tool call."""

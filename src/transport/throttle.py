@@ -1,7 +1,7 @@
 """Limit the number of concurrent per-machine requests in one tool call.
 
 A node has three pvedaemon workers. With a period or `details`, the RRD requests for all nodes and
-guests share one queue.
+guests share one queue. The check for frozen VMs always uses that queue.
 """
 
 import re

@@ -100,6 +100,10 @@ TRUE_AND_FALSE = {
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],
     "no start": [machine(stopped_by=text) for text in (None, "no start is on record")],
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
+    "silence": [
+        machine(usage={"silence": silence})
+        for silence in (None, {"since": MIDNIGHT + 4 * HOUR, "until": MIDNIGHT + 5 * HOUR})
+    ],
     # No task is missing here, so a warning does not excuse the figures of the earlier VM 100.
     "unconfirmed stop time": [
         machine(off_since=MIDNIGHT + hour * HOUR, off_since_time="about then, unconfirmed")

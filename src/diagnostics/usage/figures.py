@@ -62,7 +62,18 @@ def format_usage(usage: Usage, period: Period) -> str:
     """Format usage as one line. Example: CPU average 12%, peak 97% at 02:10; memory ..."""
     metrics = (_format_metric(usage, metric) for metric in METRIC_LABELS)
     limits = format_data_limits(usage, period)
-    return join_present(*metrics, _format_root_disk(usage), limits, separator="; ")
+    silence = format_silence(usage)
+    return join_present(*metrics, silence, _format_root_disk(usage), limits, separator="; ")
+
+
+def format_silence(usage: Usage) -> str:
+    """Say when a VM's activity ceased, if it did. Coarse data can end hours before the period."""
+    if not usage.silence:
+        return ""
+    return (
+        f"disk I/O and outgoing traffic stayed at zero from {usage.silence.since_time} up to the "
+        f"period's last measurement ({usage.silence.until_time})"
+    )
 
 
 def _format_root_disk(usage: Usage) -> str:

@@ -13,6 +13,7 @@ from .figures import (
     METRIC_LABELS,
     ON_NODE,
     format_change,
+    format_silence,
     format_statistic,
 )
 from .samples import Metric, UsageSummary
@@ -63,7 +64,13 @@ def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
 
 def describe_changes(measured: list[MachineUsage]) -> Iterator[str]:
     """Name the machines whose usage has changed lastingly."""
+    # Silences come first, because a long list is cut off.
     texts = [
+        f"{item.machine.short} {silence}"
+        for item in measured
+        if (silence := format_silence(item.usage))
+    ]
+    texts += [
         f"{item.machine.short} {change}"
         for item in measured
         for metric in METRIC_LABELS

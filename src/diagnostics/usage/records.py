@@ -19,6 +19,7 @@ from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .peaks import Peak, detect_peaks, rank_peaks
 from .root_disk import RootDisk, parse_root_disk
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
+from .silence import detect_silence
 
 T = TypeVar("T")
 
@@ -49,6 +50,7 @@ class Record(NamedTuple):
     steps: Steps
     during_peaks: dict[Peak, UsageSummary]  # see MachineQuery
     root_disk: RootDisk | None = None
+    silence: Span | None = None
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
@@ -166,7 +168,8 @@ def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: obj
         peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
     }
     root_disk = parse_root_disk(data, query.span, query.created)
-    return Record(summarize(samples), detect_steps(samples), during_peaks, root_disk)
+    silence = detect_silence(samples)
+    return Record(summarize(samples), detect_steps(samples), during_peaks, root_disk, silence)
 
 
 def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:

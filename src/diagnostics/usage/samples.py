@@ -36,6 +36,7 @@ class Metric(StrEnum):
     MEMORY_RATIO = auto()  # a fraction, without the ZFS ARC; nodes only, since Proxmox VE 9
     DISK = auto()  # bytes per second, read and written; machines only
     NETWORK = auto()  # bytes per second, received and sent
+    NETWORK_OUT = auto()  # bytes per second, sent; machines only
 
 
 class Samples(NamedTuple):
@@ -162,10 +163,11 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
         return values if is_numeric else list(map(parse_number, values))
 
     cpu = parse_column("cpu")
+    sent = parse_column("netout")
     columns = {
         Metric.CPU: cpu,
         Metric.CORES: _combine_columns(mul, cpu, parse_column("maxcpu")),
-        Metric.NETWORK: _combine_columns(combine, parse_column("netin"), parse_column("netout")),
+        Metric.NETWORK: _combine_columns(combine, parse_column("netin"), sent),
     }
     if any("memused" in row or "iowait" in row for row in rows):  # a node
         memory = parse_column("memused")
@@ -183,7 +185,11 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
         columns[Metric.MEMORY_ON_NODE] = on_node
         memory = _choose_vm_memory(memory, on_node)
     disk = _combine_columns(combine, parse_column("diskread"), parse_column("diskwrite"))
-    return columns | {Metric.MEMORY: memory, Metric.DISK: _discard_glitches(disk)}
+    return columns | {
+        Metric.MEMORY: memory,
+        Metric.DISK: _discard_glitches(disk),
+        Metric.NETWORK_OUT: sent,
+    }
 
 
 def _combine_columns(combine: ValueCombiner, first: Column, second: Column) -> Column:

@@ -73,10 +73,20 @@ def test_malformed_data_has_no_statistics(data):
 @pytest.mark.parametrize(
     ("path", "metrics"),
     [
-        ("/nodes/pve1/rrddata", {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE}),
+        (
+            "/nodes/pve1/rrddata",
+            {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE, Metric.NETWORK_OUT},
+        ),
         (
             "/nodes/pve1/lxc/710/rrddata",
-            {Metric.CPU, Metric.CORES, Metric.MEMORY, Metric.DISK, Metric.NETWORK},
+            {
+                Metric.CPU,
+                Metric.CORES,
+                Metric.MEMORY,
+                Metric.DISK,
+                Metric.NETWORK,
+                Metric.NETWORK_OUT,
+            },
         ),
     ],
 )

@@ -184,6 +184,7 @@ READ_ELSEWHERE = (
     UNCONFIRMED,
     r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+(?: by \S+)? running since",
     r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*|while it ran",
+    r"disk I/O and outgoing traffic stayed at zero from .*",
 )
 # What looks like a claim about the past, but is about the present or about what the answer lacks.
 NO_CLAIM = (

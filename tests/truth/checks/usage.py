@@ -52,6 +52,16 @@ def check_machine_usage(case: Case) -> Iterator[Fault]:
             share = usage.get("running_share")
             for reason in (*_check_figures(case, usage, guest), *_check_share(case, guest, share)):
                 yield Fault(reason, f"{guest}: {fields}", case.period, guest.vm_id)
+            if silence := usage.get("silence"):
+                yield from _check_silence(case, silence, guest)
+
+
+def _check_silence(case: Case, silence: Row, guest: Guest) -> Iterator[Fault]:
+    """A simulated guest has disk I/O and traffic whenever it uses its CPU."""
+    span = Span(silence["since"], silence["until"])
+    loads = list_loads(case, guest, span)
+    if not loads or any(cpu for _, cpu in loads):
+        yield Fault("the machine was off or active", f"{guest}: {silence}", span, guest.vm_id)
 
 
 def _check_figures(case: Case, usage: Row, guest: Guest) -> Iterator[str]:

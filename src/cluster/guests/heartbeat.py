@@ -1,0 +1,79 @@
+"""Which running VMs show no sign of life: no balloon report, disk I/O or outgoing traffic.
+
+QEMU polls a guest's balloon driver every 2 s, and even an idle or overloaded kernel replies. The
+report is therefore a heartbeat. A lack of I/O alone is no evidence, because idle guests have none
+either. Nor is an old report alone, because its time is by the node's clock, which may be behind.
+"""
+
+from collections.abc import Iterable
+from itertools import dropwhile
+
+from ...models import Machine, ProxmoxError
+from ...text.times import MINUTE
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_number, parse_rows
+from ..parsing import GuestStatus, RrdRow
+from .disk_writes import MAX_DATA_AGE
+from .machines import build_live_status_endpoint
+
+MIN_SILENT_MINUTES = 5  # also the number of RRD rows
+NANOSECONDS_PER_SECOND = 10**9
+ACTIVITY_FIELDS = ("netout", "diskread", "diskwrite")  # `netin` still counts after a kernel panic
+FREEZE_GAP_LABEL = "whether some VMs have frozen"
+
+
+def fetch_freeze_times(reader: ClusterReader, vms: list[Machine]) -> dict[int, float]:
+    """Return the last sign of life of those running VMs that may be frozen, by vm_id."""
+    suspects = {}
+    for vm in vms:
+        status = reader.fetch_dict(build_live_status_endpoint(vm))
+        since = _parse_last_sign_of_life(status, reader.now)
+        if since and reader.now - since >= MIN_SILENT_MINUTES * MINUTE:
+            suspects[vm.vm_id] = since
+    if not suspects:
+        return {}
+    rows_by_id = _fetch_last_hour(reader, (vm for vm in vms if vm.vm_id in suspects))
+    return {
+        vm_id: suspects[vm_id] for vm_id, rows in rows_by_id.items() if _is_silent(rows, reader.now)
+    }
+
+
+def _parse_last_sign_of_life(status: GuestStatus, now: float) -> float | None:
+    """Return the time of the last balloon report or disk request, or None without a heartbeat."""
+    balloon = status.get("ballooninfo", {})
+    last_report = parse_number(balloon.get("last_update"))
+    if not last_report or "total_mem" not in balloon:
+        return None
+    last_requests = [
+        now - idle_time / NANOSECONDS_PER_SECOND
+        for drive in status.get("blockstat", {}).values()
+        if (idle_time := parse_number(drive.get("idle_time_ns"))) is not None
+    ]
+    return max([last_report, *last_requests])
+
+
+def _fetch_last_hour(reader: ClusterReader, vms: Iterable[Machine]) -> dict[int, list[RrdRow]]:
+    """Return the RRD data that arrives within DETAIL_TIMEOUT, and record one gap for the rest."""
+    endpoints = {
+        vm.vm_id: Endpoint(f"{vm.path}/rrddata?timeframe=hour", NO_GAP, parse=parse_rows)
+        for vm in vms
+    }
+    reader.throttle.shares_rrd_queue = True
+    responses = reader.with_timeout(DETAIL_TIMEOUT).fetch_many(endpoints)
+    errors = [response for response in responses.values() if isinstance(response, ProxmoxError)]
+    if errors:  # each RRD error names its file, and would get a line of its own
+        reader.gaps.add(FREEZE_GAP_LABEL, errors[0])
+    return {vm_id: rows for vm_id, rows in responses.items() if isinstance(rows, list)}
+
+
+def _is_silent(rows: list[RrdRow], now: float) -> bool:
+    """Whether the last rows are current and show no activity. The newest may still be empty."""
+    newest_first = list(dropwhile(lambda row: row.keys() == {"time"}, reversed(rows)))
+    if len(newest_first) < MIN_SILENT_MINUTES or now - newest_first[0]["time"] > MAX_DATA_AGE:
+        return False
+    return all(
+        parse_number(row.get(field)) == 0
+        for row in newest_first[:MIN_SILENT_MINUTES]
+        for field in ACTIVITY_FIELDS
+    )

@@ -1,0 +1,23 @@
+"""Warn of the VMs that Proxmox shows as running, but whose kernel may have stopped."""
+
+from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, fetch_freeze_times
+from ..diagnostics.rules.base import Finding, Severity
+from .selection import Details, Selection
+
+
+def fetch_frozen_vms(selection: Selection) -> Details:
+    """Check the running VMs of a list with details, which has already fetched their status."""
+    details = Details()
+    reader = selection.reader
+    vms = [vm for vm in selection.live if vm.type == "qemu" and vm.status == "running"]
+    freeze_times = fetch_freeze_times(reader, vms)
+    for vm in vms:
+        if vm.vm_id in freeze_times:
+            since = reader.fetch_time_formatter().format_with_age(freeze_times[vm.vm_id])
+            text = (
+                f"{vm.label} may be frozen. Proxmox has seen no report from its balloon driver and "
+                f"no disk I/O since {since}, and no outgoing traffic in the last "
+                f"{MIN_SILENT_MINUTES} minutes. Look at the VM's console."
+            )
+            details.findings.append(Finding(Severity.WARNING, text))
+    return details
