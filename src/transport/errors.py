@@ -22,8 +22,13 @@ from .permissions import POWER_PRIVILEGE, build_missing_privilege_error
 SOCKS_ERROR = requests.exceptions.InvalidSchema
 PROXY_ERRORS = (SOCKS_ERROR, requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
-ERRORS_BEFORE_SENDING = (*PROXY_ERRORS, *CONNECT_ERRORS, requests.exceptions.SSLError)
+# SSLError and ProxyError prove nothing: urllib3 also raises them while it reads the response.
+ERRORS_BEFORE_SENDING = (SOCKS_ERROR, requests.exceptions.InvalidURL, *CONNECT_ERRORS)
 PORT_ADVICE = "PROXMOX_URL uses port 8006 unless it names another: for a proxy on 443, add :443."
+CLOSED_REASON = "the host closed the connection or does not use HTTPS"
+CLOSED_ADVICE = (
+    "Try again, or check the port (usually 8006) and ALLOW_FROM in /etc/default/pveproxy."
+)
 # Exception types, reason and advice. The first matching row applies.
 CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
@@ -69,11 +74,7 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
         "the request timed out",
         "Proxmox may be overloaded, or a node may be down. Try again in a minute.",
     ),
-    (
-        Exception,
-        "the host closed the connection or does not use HTTPS",
-        "Try again, or check the port (usually 8006) and ALLOW_FROM in /etc/default/pveproxy.",
-    ),
+    (Exception, CLOSED_REASON, CLOSED_ADVICE),
 )
 
 HOSTNAME_MISMATCH = (
@@ -209,18 +210,20 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
                 f"The certificate of {url} is not trusted: {reason}",
                 f"{advice} {settings.about}".strip(),
             )
+    if lost and not isinstance(error, requests.Timeout):
+        return ConnectionLostError(
+            f"Cannot reach {target}: {CLOSED_REASON}", CLOSED_ADVICE, lost=True
+        )
     matches = (
         row for row in CONNECTION_FAILURES if any(isinstance(cause, row[0]) for cause in causes)
     )
     _, reason, advice = next(matches)
-    was_dropped = lost and not isinstance(error, requests.Timeout)
-    error_type = ConnectionLostError if was_dropped else ProxmoxError
-    return error_type(f"Cannot reach {target}: {reason}", advice, lost=lost)
+    return ProxmoxError(f"Cannot reach {target}: {reason}", advice, lost=lost)
 
 
 def _happened_before_sending(error: BaseException) -> bool:
-    # urllib3 reports a reset or a timeout in the TLS handshake like one after the request. Only the
-    # traceback shows that it came from HTTPSConnection.connect.
+    # urllib3 reports a failure of the TLS handshake or of a tunnel's set-up like one after the
+    # request. Only the traceback shows that it came from HTTPSConnection.connect.
     functions = {frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)}
     return isinstance(error, ERRORS_BEFORE_SENDING) or "connect" in functions
 
