@@ -6,9 +6,9 @@ from typing import Any
 from ..cluster.ceph.ceph import fetch_ceph_nodes
 from ..cluster.ceph.storages import fetch_ceph_storages
 from ..cluster.history.clones import probe_created_after
-from ..cluster.history.lifetimes import list_lifetimes
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.timeline.build import Timeline, fetch_timeline
+from ..diagnostics.timeline.scope import split_lifetimes
 from ..diagnostics.usage.records import VERSION
 from ..diagnostics.usage.samples import is_too_coarse
 from ..models import Machine, Period
@@ -24,9 +24,6 @@ from .sections import Section
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
 PEAKS = "Peaks"
 PERIOD_ACTIVITY = "Activity in this period"
-NO_EVENTS_NOTE = (
-    "No events are on record for this period. Most configuration changes leave no task."
-)
 NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
 
 
@@ -78,28 +75,40 @@ def fetch_period_timeline(
     )
     if timeline.events:
         return timeline
-    notes = [
-        note
-        for machine in machines
-        if vm_ids and machine.vm_id in vm_ids and len(vm_ids) <= MAX_NAMES
-        if (note := _explain_reused_id(history, machine, period))
-    ]
+    caveat = ", apart from any successful backups" if timeline.may_omit_backups else ""
+    notes = []
+    if vm_ids and len(vm_ids) <= MAX_NAMES:
+        notes = [
+            note
+            for vm_id in vm_ids
+            if (note := _explain_reused_id(history, machines, vm_id, period, caveat))
+        ]
     if not vm_ids or len(notes) < len(vm_ids):
-        notes.insert(0, NO_EVENTS_NOTE if timeline.is_complete else NO_KNOWN_EVENTS_NOTE)
+        no_events = (
+            f"No events are on record for this period{caveat}. Most configuration changes leave "
+            "no task."
+        )
+        notes.insert(0, no_events if timeline.is_complete else NO_KNOWN_EVENTS_NOTE)
     return timeline._replace(notes=notes + timeline.notes)
 
 
-def _explain_reused_id(history: TaskHistory, machine: Machine, period: Span) -> str:
+def _explain_reused_id(
+    history: TaskHistory, machines: list[Machine], vm_id: int, period: Span, caveat: str
+) -> str:
     """Say where to find the period's events of earlier machines with the ID, if there are any."""
-    *earlier, _ = list_lifetimes(history, machine.vm_id)
+    machine = next((machine for machine in machines if machine.vm_id == vm_id), None)
+    earlier, _ = split_lifetimes(history, vm_id, exists=machine is not None)
     nodes = {task.node for lifetime in earlier for task in lifetime.tasks if task.overlaps(*period)}
     if not nodes:
         return ""
-    is_newer = probe_created_after(history, machine, period.end)
-    state = "did not exist yet" if is_newer else "has no events on record"
+    subject = machine.short if machine else f"The last machine with ID {vm_id}"
+    if machine and probe_created_after(history, machine, period.end):
+        state = "did not exist yet in this period"
+    else:
+        state = f"has no events on record in this period{caveat}"
     return (
-        f"{machine.short} {state} in this period. For the events of an earlier machine with that "
-        f"ID, call list_machines with node {' or '.join(sorted(nodes))} and the same period."
+        f"{subject} {state}. For the events of an earlier machine with that ID, call "
+        f"list_machines with node {' or '.join(sorted(nodes))} and the same period."
     )
 
 

@@ -37,6 +37,7 @@ class Timeline(NamedTuple):
     events: list[Event]
     notes: list[str]
     is_complete: bool = False  # no task of the period can be missing
+    may_omit_backups: bool = False  # the logs of some successful jobs were not read
 
     @property
     def lines(self) -> list[str]:
@@ -87,7 +88,7 @@ def fetch_timeline(
         notes += _explain_rrd_gap(scope)
     if is_period and any(entry.is_node_shutdown for entry in entries):
         notes.append(NODE_SHUTDOWN_NOTE)
-    return Timeline(events, notes, scope.record_start <= start)
+    return Timeline(events, notes, scope.record_start <= start, bool(backup_notes))
 
 
 def _fetch_groups(

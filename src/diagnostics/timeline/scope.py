@@ -77,19 +77,10 @@ class TimelineScope:
     @cached_property
     def lifetimes(self) -> dict[int, list[Lifetime]]:
         """The lifetimes that make up each selected machine's history, oldest first."""
-        return {vm_id: self._select_lifetimes(vm_id) for vm_id in self.vm_ids or ()}
-
-    def _select_lifetimes(self, vm_id: int) -> list[Lifetime]:
-        """Drop the earlier machines with an ID. A destroyed and restored one keeps its history."""
-        *earlier, current = list_lifetimes(self.history, vm_id)
-        selected = [current]
-        if earlier and vm_id not in self.machines and not current.first_task:
-            selected.insert(0, earlier.pop())
-        while (
-            earlier and (first := selected[0].first_task) and first.operation is Operation.RESTORE
-        ):
-            selected.insert(0, earlier.pop())
-        return selected
+        return {
+            vm_id: split_lifetimes(self.history, vm_id, vm_id in self.machines)[1]
+            for vm_id in self.vm_ids or ()
+        }
 
     @cached_property
     def machine_tasks(self) -> list[Task]:
@@ -120,3 +111,19 @@ class TimelineScope:
         # An old, successful task of root@pam matters only if it overlaps the start of a selected
         # machine's task.
         return bisect_left(start_times, task.start_time) < bisect_right(start_times, task.end_time)
+
+
+def split_lifetimes(
+    history: TaskHistory, vm_id: int, exists: bool
+) -> tuple[list[Lifetime], list[Lifetime]]:
+    """Return the lifetimes of the earlier machines with an ID, and those of its last machine.
+
+    A machine that was destroyed and restored keeps its history.
+    """
+    *earlier, current = list_lifetimes(history, vm_id)
+    selected = [current]
+    if earlier and not exists and not current.first_task:
+        selected.insert(0, earlier.pop())
+    while earlier and (first := selected[0].first_task) and first.operation is Operation.RESTORE:
+        selected.insert(0, earlier.pop())
+    return earlier, selected
