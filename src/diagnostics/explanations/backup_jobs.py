@@ -50,7 +50,9 @@ def explain_jobs_of_machines(history: TaskHistory, listed: list[Machine]) -> lis
             scope = _format_scope(job, listed)
             line = _format_job(job, explain_retention(reader, job, machines), scope)
             line += _explain_root_disks(reader, job, machines)
-            lines.append(line + failed_runs.get(job["id"], ""))
+            if errors := failed_runs.get(job["id"]):
+                line += f"{errors} This count is for the whole job, not per machine."
+            lines.append(line)
     return lines
 
 

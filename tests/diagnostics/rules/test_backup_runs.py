@@ -22,6 +22,7 @@ from tests.support.tasks import (
     add_backup_job,
     add_backup_task,
 )
+from tests.truth.checks.phrases import FAILED_RUNS
 
 PLAIN_LINE = (
     'Backup job "backup-nightly": storage "nas", schedule "21:00", sets no retention (its storage '
@@ -69,8 +70,14 @@ def test_a_job_that_worked_last_night_counts_its_earlier_failures(start_cluster)
     overview = new_client().get_overview()
     assert f"{PLAIN_LINE} {THREE_FAILURES}" in overview.good_news
     assert not overview.attention
+
+
+def test_the_lookup_of_a_machine_says_that_the_count_is_for_the_whole_job(start_cluster):
+    start_cluster(NIGHTLY_JOB, *add_nights(1, 3, 5, 7))
     notes = new_client().get_all_machines(name="200").notes
-    assert [note for note in notes if note.endswith(THREE_FAILURES)]
+    # The truth checks would skip a sentence that their pattern does not match.
+    (line,) = filter(FAILED_RUNS.search, notes)
+    assert line.endswith(f"{THREE_FAILURES} This count is for the whole job, not per machine.")
 
 
 def test_counting_the_failures_costs_no_request(start_cluster):
