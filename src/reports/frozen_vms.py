@@ -4,13 +4,19 @@ from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, fetch_freeze_times
 from ..diagnostics.rules.base import Finding, Severity
 from .selection import Details, Selection
 
+RESUME_GRACE_SECONDS = 10  # after a pause, the balloon driver needs up to 3 s for its next report
+
 
 def fetch_frozen_vms(selection: Selection) -> Details:
     """Check the running VMs of a list with details, which has already fetched their status."""
     details = Details()
     reader = selection.reader
     vms = [vm for vm in selection.live if vm.type == "qemu" and vm.status == "running"]
-    freeze_times = fetch_freeze_times(reader, vms)
+    resumes = selection.history.list_tasks_active_since(
+        reader.now - RESUME_GRACE_SECONDS, ("qmresume",)
+    )
+    resumed_ids = {task.vm_id for task in resumes}
+    freeze_times = fetch_freeze_times(reader, [vm for vm in vms if vm.vm_id not in resumed_ids])
     for vm in vms:
         if vm.vm_id in freeze_times:
             since = reader.fetch_time_formatter().format_with_age(freeze_times[vm.vm_id])

@@ -9,7 +9,7 @@ from src.cluster.guests.heartbeat import fetch_freeze_times
 from src.cluster.parsing import parse_machine
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import build_stub_reader
-from tests.support.faults import delay_response
+from tests.support.faults import add_finished_task, delay_response
 from tests.support.overrides import set_machine, set_response
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.periods import list_section
@@ -73,6 +73,8 @@ STILL_FROZEN = {
     "version 8 with an empty last row": set_rows({}, version=8),
     "traffic before the last five rows": set_rows(SILENT | {"netout": 9}, *[SILENT] * 5),
     "no drive was ever used": set_status(idle_times=()),
+    "resumed a minute ago": add_finished_task("qmresume", 100, minutes_ago=1),
+    "another VM was resumed": add_finished_task("qmresume", 103, minutes_ago=0),
     "during a backup": set_machine("qemu/100", lock="backup"),
 }
 
@@ -106,6 +108,7 @@ HARMLESS_STATUSES = {
     "a late clock and a request just now": set_status(idle_times=[0]),
     "just started": set_status(uptime=5, ballooninfo=NO_REPORT, idle_times=[1]),
     "just migrated": set_status(uptime=5, report_age=2, idle_times=[]),
+    "just resumed": add_finished_task("qmresume", 100, minutes_ago=0),
     "paused": set_status(qmpstatus="paused"),
     "suspended": set_status(qmpstatus="suspended"),
     "prelaunch": set_status(qmpstatus="prelaunch"),

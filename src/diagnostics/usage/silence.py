@@ -15,8 +15,7 @@ def detect_silence(samples: Samples) -> Span | None:
     if not rates or rates[-1] != NO_ACTIVITY:
         return None
     last_active = max((index for index, rate in enumerate(rates) if any(rate)), default=None)
-    # The activity must be from the same run, because the backup of a stopped VM has silent rows.
-    if last_active is None or None in samples.values[Metric.CPU][last_active:]:
+    if last_active is None:
         return None
 
     first = len(rates) - 1

@@ -5,7 +5,7 @@ import pytest
 from src.diagnostics.usage.samples import parse_samples
 from src.diagnostics.usage.silence import detect_silence
 from tests.support.overrides import set_response
-from tests.support.periods import list_section
+from tests.support.periods import list_section, replay_state
 from tests.support.rrd import HOUR, MINUTE, UNLIMITED_SPAN, build_minute_rows, build_rrd_rows
 from tests.support.scenarios import NOW
 
@@ -22,7 +22,7 @@ COURSES = {  # the rate in each minute, and the minutes at which the silence beg
     "off before": (["off"] * 60 + ACTIVE + [0] * 30, (70, 100)),
     "off since": (ACTIVE + ["off"] * 60, None),
     "silent, then off": (ACTIVE + [0] * 60 + ["off"], None),
-    "the backup of a stopped VM": (ACTIVE + ["off"] * 10 + [0] * 60, None),
+    "a boot too short for a row": (ACTIVE + ["off"] * 10 + [0] * 60, (20, 80)),
     "missing rows": (ACTIVE + [0] * 10 + [None] * 60 + [0] * 10, None),
     "a gap in a long silence": (ACTIVE + [0] * 80 + [None] * 10 + [0] * 30, (100, 130)),
     "an empty last row": (ACTIVE + [0] * 30 + [None], (10, 40)),
@@ -75,3 +75,21 @@ def test_a_long_list_names_vms_but_no_containers_under_lasting_changes(ask):
     ) in list_section(answer, "Usage")
     machines = answer.data["machines"]
     assert [row["vm_id"] for row in machines if "silence" in row.get("usage", {})] == [100]
+
+
+def test_the_backup_of_a_stopped_vm_is_no_silence(monkeypatch):
+    def silence_all_vms(recorded):
+        now = recorded["now"]
+
+        def measure(time):
+            return SILENT | {"cpu": 0.1, "maxcpu": 1, "netout": 5000 if time < now - HOUR else 0}
+
+        rows = build_rrd_rows(measure, {"timeframe": "day"}, now)
+        for vm in recorded["before"]["/nodes/pve/qemu"]["data"]:
+            set_response(f"/nodes/pve/qemu/{vm['vmid']}/rrddata?timeframe=day", rows)(recorded)
+
+    state = "vm-backups/during-stopped"
+    answer = replay_state(monkeypatch, state, -1, silence_all_vms, tool="list_machines", since="3h")
+    usage_by_status = {row["status"]: row.get("usage") for row in answer.data["machines"]}
+    assert "silence" in usage_by_status["running"]
+    assert "silence" not in usage_by_status["prelaunch"]
