@@ -205,6 +205,7 @@ NO_CLAIM = (
     r"^Only Proxmox's own packages were checked.*",
     r"how full the storages were in this period: only their current usage is read",
     r"^this is the latest backup",
+    r"^This count is for the whole job, not per machine$",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
     r"No machine with data shows|configured, its process uses",
 )
