@@ -75,7 +75,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
                 usage.root_disk_first = build_measurement(root_disk.first, times)
                 usage.root_disk_last = build_measurement(root_disk.last, times)
             silence = analysis.machines[machine.path].silence
-            # A container on ZFS never shows disk I/O, nor does a stopped VM during its backup.
+            # A container on ZFS never shows disk I/O. Coarse rows can hide a stop before a backup.
             if silence and machine.type == "qemu" and not machine.runs_only_for_backup:
                 usage.silence = build_silence(silence, times)
             measured.append(rankings.MachineUsage(machine, summary, usage))

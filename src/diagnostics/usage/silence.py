@@ -15,7 +15,8 @@ def detect_silence(samples: Samples) -> Span | None:
     if not rates or rates[-1] != NO_ACTIVITY:
         return None
     last_active = max((index for index, rate in enumerate(rates) if any(rate)), default=None)
-    if last_active is None:
+    # The activity must be from the same run, because the backup of a stopped VM has silent rows.
+    if last_active is None or None in samples.values[Metric.CPU][last_active:]:
         return None
 
     first = len(rates) - 1

@@ -22,7 +22,7 @@ COURSES = {  # the rate in each minute, and the minutes at which the silence beg
     "off before": (["off"] * 60 + ACTIVE + [0] * 30, (70, 100)),
     "off since": (ACTIVE + ["off"] * 60, None),
     "silent, then off": (ACTIVE + [0] * 60 + ["off"], None),
-    "a boot too short for a row": (ACTIVE + ["off"] * 10 + [0] * 60, (20, 80)),
+    "the backup of a stopped VM": (ACTIVE + ["off"] * 10 + [0] * 60, None),
     "missing rows": (ACTIVE + [0] * 10 + [None] * 60 + [0] * 10, None),
     "a gap in a long silence": (ACTIVE + [0] * 80 + [None] * 10 + [0] * 30, (100, 130)),
     "an empty last row": (ACTIVE + [0] * 30 + [None], (10, 40)),
