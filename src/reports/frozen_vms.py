@@ -22,8 +22,8 @@ def fetch_frozen_vms(selection: Selection) -> Details:
             since = reader.fetch_time_formatter().format_with_age(freeze_times[vm.vm_id])
             text = (
                 f"{vm.label} may be frozen. Proxmox has seen no report from its balloon driver and "
-                f"no disk I/O since {since}, and no outgoing traffic in the last "
-                f"{MIN_SILENT_MINUTES} minutes. Look at the VM's console."
+                f"no disk I/O since {since}. The latest {MIN_SILENT_MINUTES} minutes of RRD data "
+                "show no outgoing traffic. Look at the VM's console."
             )
             details.findings.append(Finding(Severity.WARNING, text))
     return details

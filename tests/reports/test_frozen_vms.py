@@ -24,8 +24,8 @@ NO_REPORT = {"actual": 536870912, "max_mem": 536870912}
 FIGURES = NO_REPORT | {"total_mem": 487251968, "free_mem": 441909248}
 WARNING = (
     "WARNING: VM 100 (web) on pve1 may be frozen. Proxmox has seen no report from its balloon "
-    "driver and no disk I/O since Wed 14:03 (29 h ago), and no outgoing traffic in the last 5 "
-    "minutes. Look at the VM's console."
+    "driver and no disk I/O since Wed 14:03 (29 h ago). The latest 5 minutes of RRD data show no "
+    "outgoing traffic. Look at the VM's console."
 )
 
 
@@ -75,6 +75,7 @@ STILL_FROZEN = {
     "no drive was ever used": set_status(idle_times=()),
     "resumed a minute ago": add_finished_task("qmresume", 100, minutes_ago=1),
     "another VM was resumed": add_finished_task("qmresume", 103, minutes_ago=0),
+    "a reboot has just failed": add_finished_task("qmreboot", 100, 0, "VM quit/powerdown failed"),
     "during a backup": set_machine("qemu/100", lock="backup"),
 }
 

@@ -31,8 +31,6 @@ def fetch_freeze_times(reader: ClusterReader, vms: list[Machine]) -> dict[int, f
         since = _parse_last_sign_of_life(status, reader.now)
         if since and reader.now - since >= MIN_SILENT_MINUTES * MINUTE:
             suspects[vm.vm_id] = since
-    if not suspects:
-        return {}
     rows_by_id = _fetch_last_hour(reader, (vm for vm in vms if vm.vm_id in suspects))
     return {
         vm_id: suspects[vm_id] for vm_id, rows in rows_by_id.items() if _is_silent(rows, reader.now)

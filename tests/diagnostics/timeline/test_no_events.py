@@ -49,3 +49,10 @@ def test_a_free_id_points_to_the_events_of_an_earlier_machine(ask):
 def test_a_free_id_has_no_pointer_between_its_machines(ask):
     (line,) = list_activity(ask, TWO_DESTROYED_MACHINES, name="500", since="8h", until="6h")
     assert line.startswith("No events are on record for this period. ")
+
+
+def test_the_last_machine_of_a_free_id_is_not_called_an_earlier_one(ask):
+    unlisted_start = add_task_at(-7 * HOUR, "qmstart", 500, status="VM 500 already running")
+    tasks = unlisted_start, add_task_at(-2 * HOUR, "qmdestroy", 500)
+    (line,) = list_activity(ask, tasks, name="500", since="12h", until="6h")
+    assert line.startswith("No events are on record for this period. ")

@@ -2,8 +2,11 @@
 
 import pytest
 
+from src.cluster.parsing import parse_machine
+from src.diagnostics.usage.rankings import MachineUsage, describe_changes
 from src.diagnostics.usage.samples import parse_samples
 from src.diagnostics.usage.silence import detect_silence
+from src.models import Silence, Usage, UsageChange
 from tests.support.overrides import set_response
 from tests.support.periods import list_section, replay_state
 from tests.support.rrd import HOUR, MINUTE, UNLIMITED_SPAN, build_minute_rows, build_rrd_rows
@@ -93,3 +96,13 @@ def test_the_backup_of_a_stopped_vm_is_no_silence(monkeypatch):
     usage_by_status = {row["status"]: row.get("usage") for row in answer.data["machines"]}
     assert "silence" in usage_by_status["running"]
     assert "silence" not in usage_by_status["prelaunch"]
+
+
+def test_a_silence_is_named_even_if_other_changes_fill_the_list():
+    vms = [parse_machine({}, {"vmid": n, "node": "pve1", "type": "qemu"}) for n in range(100, 111)]
+    usages = [Usage(cpu_change=UsageChange(0.1, 0.9, NOW, "19:03"))] * 10
+    usages.append(Usage(silence=Silence(NOW - HOUR, "today 18:03", NOW, "today 19:03")))
+    measured = [MachineUsage(vm, None, usage) for vm, usage in zip(vms, usages, strict=True)]
+    (line,) = describe_changes(measured)
+    assert "stayed at zero" in line
+    assert line.endswith("and 1 more.")
