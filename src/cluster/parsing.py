@@ -50,6 +50,7 @@ class GuestStatus(ResourceRow, total=False):
     ha: dict[str, Flag]
     balloon: Number  # the bytes that ballooning has left a VM
     freemem: Number  # only if the guest reports it; `mem` is then the guest's total minus this
+    netout: Number  # the bytes that the guest has sent since its start
     ballooninfo: BalloonInfo
     blockstat: dict[str, DriveStatistics]  # by drive, such as scsi0
 

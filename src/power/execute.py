@@ -124,7 +124,7 @@ def _check_live_state(request: PowerRequest) -> None:
     status = fetch_live_status(api, request.before)
     machine = parse_live_status(status, request.before)
     request.before = machine
-    request.qemu_responded = has_qemu_responded(status)
+    request.first_status = status
     if request.must_be_sent and request.target_status == "running":
         # The action changes both responses, so request them now. The POST does not wait for them.
         request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
@@ -199,7 +199,8 @@ def _explain_no_op(request: PowerRequest) -> str:
     api = request.reader.api
     tasks = fetch_power_tasks(api, machine)
     starts = list_starts_of_process(tasks or [], machine, api.now)
-    evidence = StartEvidence([task.status for task in starts], request.qemu_responded)
+    qemu_responded = has_qemu_responded(request.first_status)
+    evidence = StartEvidence([task.status for task in starts], qemu_responded)
     result = judge_start(machine, evidence)
     if result is StartResult.FAILED:
         return f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."

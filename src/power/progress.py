@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
+from ..cluster.guests.heartbeat import parse_freeze_age
 from ..cluster.guests.machines import build_live_status_endpoint, parse_live_status
 from ..cluster.guests.starts import (
     LOCK_ERROR,
@@ -46,12 +47,14 @@ class Progress(NamedTuple):
         qemu_responds: Whether the VM's QEMU answered when `machine` was read.
         other_tasks: The machine's other power tasks, newest first. None if they were not needed,
             or if the request failed.
+        freeze_age: The seconds since the VM's last sign of life, if it may be frozen.
     """
 
     machine: Machine
     exit_status: str | None = None
     qemu_responds: bool = False
     other_tasks: list[Task] | None = None
+    freeze_age: int | None = None
 
 
 class Failure(NamedTuple):
@@ -103,7 +106,12 @@ def _fetch_statuses(api: Api, request: PowerRequest, previous: Progress) -> Prog
     reader.prefetch(machine_endpoint)
     exit_status = previous.exit_status or _fetch_exit_status(reader, request.task)
     if status := reader.fetch_dict(machine_endpoint):
-        return Progress(parse_live_status(status, machine), exit_status, has_qemu_responded(status))
+        return Progress(
+            parse_live_status(status, machine),
+            exit_status,
+            has_qemu_responded(status),
+            freeze_age=parse_freeze_age(request.first_status, status, api.now),
+        )
     # HA may have moved the machine, or another address in PROXMOX_URL may still reach it.
     lookup = api.submit(lambda: fetch_machine(choose_url(api), machine.vm_id))
     located = wait_for_result(lookup, LOOKUP_TIMEOUT)

@@ -1,7 +1,7 @@
 """The PowerRequest class, and functions that fetch the target machine and its power tasks."""
 
 from concurrent.futures import Future
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from ..cluster.backups.guest_names import fetch_names
 from ..cluster.nodes.ha_rules import INACTIVE_HA_STATES
@@ -44,7 +44,7 @@ class PowerRequest:
         before: The machine's state before the action.
         reader: Holds the pending changes and the node's resources from before the action. Its Api
             has the URL at which the action is checked and sent.
-        qemu_responded: Whether the VM's QEMU answered when `before` was read.
+        first_status: The status/current response from which `before` was parsed.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
         was_interrupted: Whether another call has sent a forced stop during the action.
@@ -54,7 +54,7 @@ class PowerRequest:
     action: Action
     before: Machine
     reader: ClusterReader
-    qemu_responded: bool = False
+    first_status: GuestStatus = field(default_factory=GuestStatus)
     task: str = ""
     was_in_progress: bool = False
     was_interrupted: bool = False

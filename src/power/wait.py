@@ -49,7 +49,7 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
                 last_failure, was_reached, unchanged_since = failure, is_reached, elapsed
             may_succeed = may_still_succeed(request, progress, is_reached)
             if _is_final(request, failure, may_succeed, elapsed - unchanged_since, elapsed):
-                raise explain_failure(api, request, machine, failure)
+                raise explain_failure(api, request, progress, failure)
         if elapsed > POWER_TIMEOUT:
             return explain_unfinished(api, request, progress, last_failure, POWER_TIMEOUT)
         time.sleep(min(1.0, 0.1 + elapsed / 4))

@@ -28,8 +28,7 @@ def fetch_freeze_times(reader: ClusterReader, vms: list[Machine]) -> dict[int, f
     suspects = {}
     for vm in vms:
         status = reader.fetch_dict(build_live_status_endpoint(vm))
-        since = _parse_last_sign_of_life(status, reader.now)
-        if since and reader.now - since >= MIN_SILENT_MINUTES * MINUTE:
+        if since := _parse_silent_since(status, reader.now):
             suspects[vm.vm_id] = since
     rows_by_id = _fetch_last_hour(reader, (vm for vm in vms if vm.vm_id in suspects))
     return {
@@ -37,18 +36,44 @@ def fetch_freeze_times(reader: ClusterReader, vms: list[Machine]) -> dict[int, f
     }
 
 
-def _parse_last_sign_of_life(status: GuestStatus, now: float) -> float | None:
-    """Return the time of the last balloon report or disk request, or None without a heartbeat."""
-    balloon = status.get("ballooninfo", {})
-    last_report = parse_number(balloon.get("last_update"))
-    if not last_report or "total_mem" not in balloon:
+def parse_freeze_age(first: GuestStatus, last: GuestStatus, now: float) -> int | None:
+    """Return the seconds since a VM's last sign of life if it may be frozen, or else None.
+
+    This compares the statuses from before and after a wait, so it needs no RRD data.
+    """
+    is_running = first.get("qmpstatus") == last.get("qmpstatus") == "running"
+    has_reported = _parse_last_report(first) != _parse_last_report(last)
+    has_sent_traffic = parse_number(first.get("netout")) != parse_number(last.get("netout"))
+    if not is_running or has_reported or has_sent_traffic:
         return None
-    last_requests = [
-        now - idle_time / NANOSECONDS_PER_SECOND
-        for drive in status.get("blockstat", {}).values()
-        if (idle_time := parse_number(drive.get("idle_time_ns"))) is not None
-    ]
-    return max([last_report, *last_requests])
+    since = _parse_silent_since(last, now)
+    return int(now - since) if since else None
+
+
+def _parse_silent_since(status: GuestStatus, now: float) -> float | None:
+    """Return the time of the last balloon report or disk request, if it is suspiciously old.
+
+    Returns None for a VM without a heartbeat, and for a malformed status.
+    """
+    last_report = _parse_last_report(status)
+    drives = status.get("blockstat", {})
+    if not last_report or not isinstance(drives, dict):
+        return None
+    since = last_report
+    for drive in drives.values():
+        if not isinstance(drive, dict):
+            return None
+        if (idle_time := parse_number(drive.get("idle_time_ns"))) is not None:
+            since = max(since, now - idle_time / NANOSECONDS_PER_SECOND)
+    return since if now - since >= MIN_SILENT_MINUTES * MINUTE else None
+
+
+def _parse_last_report(status: GuestStatus) -> float | None:
+    """Return the time of the last balloon report, or None for a VM without a heartbeat."""
+    balloon = status.get("ballooninfo")
+    if not isinstance(balloon, dict) or "total_mem" not in balloon:
+        return None
+    return parse_number(balloon.get("last_update"))
 
 
 def _fetch_last_hour(reader: ClusterReader, vms: Iterable[Machine]) -> dict[int, list[RrdRow]]:
