@@ -3,11 +3,14 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import add_task_at
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.scenarios import NOW
 from tests.support.tasks import HOUR, add_backup_task, add_task
 
 REBOOTED = "lost-nas/after-reboot"
+KILL_LINE = "VM still running - terminating now with SIGTERM"
+KILL_GAP = "whether some shutdowns killed their VMs"
 NESTING = "Systemd 257 detected. You may need to enable nesting."
 
 
@@ -48,6 +51,63 @@ def test_longer_lists_do_not_read_the_logs_of_shutdowns(monkeypatch):
     new_client().get_all_machines()
     new_client().get_overview()
     assert not [exchange for exchange in cluster.exchanges if "qmshutdown" in exchange.path]
+
+
+def test_the_overview_of_a_period_names_the_vm_that_its_host_killed(monkeypatch):
+    answer = replay_state(monkeypatch, REBOOTED, tool="list_infrastructure", since="3h")
+    kill = f'VM 103 (legacy) was killed during its shutdown at 07:53: "{KILL_LINE}".'
+    assert kill in answer.text
+    assert list_kills(answer) == [kill]  # the second kill, at 08:11, came after less than 60 s
+    assert KILL_GAP not in answer.text
+
+
+def add_shutdown(at=0, seconds=181, log=(KILL_LINE, "TASK OK"), **options):
+    return add_task_at(at, "qmshutdown", 100, seconds=seconds, log=log, **options)
+
+
+def list_kills(answer):
+    return [line for line in answer.data["done"] if "was killed" in line]
+
+
+SHUTDOWNS_WITHOUT_REMARK = {
+    "slow but clean": add_shutdown(log=["TASK OK"]),
+    "too short to be read": add_shutdown(seconds=59),
+    "failed": add_shutdown(status="received interrupt"),
+    "before the period": add_shutdown(at=-3 * HOUR),
+    "after the period": add_shutdown(at=HOUR - 300),
+}
+
+
+@pytest.mark.parametrize("state", SHUTDOWNS_WITHOUT_REMARK)
+def test_other_shutdowns_get_no_remark_in_a_period(ask, state):
+    assert "killed" not in ask(SHUTDOWNS_WITHOUT_REMARK[state], since="3h", until="30m").text
+
+
+@pytest.mark.parametrize(("count", "first"), [(10, "18:00"), (11, "18:05")])
+def test_only_the_ten_longest_shutdowns_are_read(ask, count, first):
+    answer = ask(*(add_shutdown(n * 300, seconds=60 + n) for n in range(count)), since="3h")
+    kills = list_kills(answer)
+    assert len(kills) == 10
+    assert kills[0].startswith(f"VM 100 (web) was killed during its shutdown at {first}")
+    assert (KILL_GAP in answer.text) is (count > 10)
+    assert ("leaves out 1 shutdown " in " ".join(answer.data["not_seen"])) is (count > 10)
+
+
+def test_a_lost_log_of_a_shutdown_is_not_checked_and_hides_no_other_kill(ask):
+    def delay_logs(recorded):
+        for path, response in recorded["before"].items():
+            if ":qmshutdown:100:" in path:
+                response["seconds"] = 20
+
+    answer = ask(add_shutdown(), delay_logs, add_shutdown(at=600), since="3h")
+    assert len(list_kills(answer)) == 1
+    assert any(KILL_GAP in line for line in list_section(answer, "Not checked"))
+
+
+def test_a_kill_is_not_attributed_to_a_later_vm_with_the_same_id(ask):
+    reuse = add_task_at(600, "qmdestroy", 100), add_task_at(700, "qmcreate", 100)
+    (kill,) = list_kills(ask(add_shutdown(), *reuse, since="3h"))
+    assert kill.startswith("VM 100 was killed")
 
 
 @pytest.mark.parametrize("vm_ids", [[102], [102, 105]])

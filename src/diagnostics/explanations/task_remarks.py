@@ -8,6 +8,8 @@ from ...cluster.tasks.logs import build_log_endpoint
 from ...cluster.tasks.task import Task, parse_log_lines
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
+from ...text.formatting import pluralize
+from ...text.period import Span
 from ...text.sanitize import quote
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
@@ -17,15 +19,14 @@ KILL_LINES = (
     "VM still running - terminating now with SIGTERM",
     "VM quit/powerdown failed - terminating now with SIGTERM",
 )
+MIN_SECONDS_BEFORE_KILL = 60  # by default, HA waits that long for a VM, and a node's shutdown 180 s
+MAX_SHUTDOWN_LOGS = 10
+KILL_GAP_LABEL = "whether some shutdowns killed their VMs"
 
 
 def find_tasks_to_explain(history: TaskHistory, machine: Machine) -> Iterator[Task]:
     """Yield a VM's last shutdown if it succeeded, and a machine's last start if it warned."""
-    tasks = [
-        task
-        for task in get_lifetime(history, machine).current_tasks
-        if not may_be_former_machine(history, machine, task.node, task.end_time)
-    ]
+    tasks = _list_own_tasks(history, machine)
     shutdowns = [task for task in tasks if task.type == "qmshutdown"]
     if shutdowns and shutdowns[-1].succeeded:
         yield shutdowns[-1]
@@ -34,6 +35,15 @@ def find_tasks_to_explain(history: TaskHistory, machine: Machine) -> Iterator[Ta
     ]
     if starts and str(starts[-1].status).startswith("WARNINGS"):
         yield starts[-1]
+
+
+def _list_own_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return a machine's tasks, without those that may be of an earlier machine with its ID."""
+    return [
+        task
+        for task in get_lifetime(history, machine).current_tasks
+        if not may_be_former_machine(history, machine, task.node, task.end_time)
+    ]
 
 
 def explain_tasks(reader: ClusterReader, machines_by_task: dict[Task, Machine]) -> Iterator[str]:
@@ -47,7 +57,51 @@ def explain_tasks(reader: ClusterReader, machines_by_task: dict[Task, Machine]) 
             )
             yield f"The start of {machine.short} {when} logged a warning: {quote(warning)}."
         elif line := fetch_kill_line(reader, task):
-            yield f"{machine.short} was killed during its shutdown {when}: {quote(line)}."
+            yield _describe_kill(machine.short, when, line)
+
+
+def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -> Iterator[str]:
+    """Name the VMs that the period's longest successful shutdowns killed, oldest first."""
+    reader = history.reader
+    shutdowns = _list_long_shutdowns(history, period)
+    if unread := shutdowns[MAX_SHUTDOWN_LOGS:]:
+        reader.gaps.add(
+            KILL_GAP_LABEL,
+            f"only the logs of the {MAX_SHUTDOWN_LOGS} longest were read, which leaves out "
+            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; choose "
+            "a shorter period, or call list_machines with a name",
+        )
+    longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.start_time)
+    reader.prefetch(*map(_build_endpoint, longest))
+    for task in longest:
+        if error := reader.fetch_error(_build_endpoint(task)):
+            reader.gaps.add(KILL_GAP_LABEL, error, task.node)
+        elif line := fetch_kill_line(reader, task):
+            when = reader.fetch_time_formatter().format_moment(task.start_time)
+            yield _describe_kill(_format_vm(history, machines, task), when, line)
+
+
+def _list_long_shutdowns(history: TaskHistory, period: Span) -> list[Task]:
+    """Return the successful shutdowns that lasted long enough for a kill, longest first."""
+    durations = {
+        task: task.end_time - task.start_time
+        for task in history.list_tasks_active_since(period.start, ("qmshutdown",))
+        if task.succeeded and task.overlaps(*period)
+    }
+    shutdowns = [task for task in durations if durations[task] >= MIN_SECONDS_BEFORE_KILL]
+    return sorted(shutdowns, key=lambda task: (durations[task], task.start_time), reverse=True)
+
+
+def _format_vm(history: TaskHistory, machines: list[Machine], task: Task) -> str:
+    """Name a task's VM. If it has been destroyed or replaced since, give only its ID."""
+    for machine in machines:
+        if machine.vm_id == task.vm_id and task in _list_own_tasks(history, machine):
+            return machine.short
+    return f"VM {task.vm_id}"
+
+
+def _describe_kill(vm: str, when: str, line: str) -> str:
+    return f"{vm} was killed during its shutdown {when}: {quote(line)}."
 
 
 def fetch_kill_line(reader: ClusterReader, task: Task) -> str:
