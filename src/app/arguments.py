@@ -55,7 +55,10 @@ Until = Annotated[
 DetailsFlag = Annotated[
     bool,
     Field(
-        description="Add addresses, disks, devices, snapshots and backups for up to 100 machines"
+        description=(
+            "Add addresses, disks, devices, snapshots and backups for up to 100 machines, and "
+            "check for frozen VMs and full file systems"
+        )
     ),
 ]
 

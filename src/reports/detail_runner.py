@@ -59,14 +59,17 @@ MACHINES_ONLY_HINT = (
     "Only the machines and their storages were checked for problems. list_infrastructure has the "
     "rest, such as disks and services."
 )
+INSIDE_VMS_CHECKS = "whether any VMs have frozen or have full file systems"
 NO_DETAILS_HINT = (
     "Addresses, OS types, disks, devices, snapshots and backups are shown for lists of up to "
     f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
-    f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}."
+    f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}, and to "
+    f"check {INSIDE_VMS_CHECKS}."
 )
 TOO_MANY_MACHINES_HINT = (
     f"Details and past usage are shown for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS} machines. "
-    "Add a filter, such as node, status, tag or pool."
+    "Add a filter, such as node, status, tag or pool. "
+    f"Only a list with details checks {INSIDE_VMS_CHECKS}."
 )
 
 

@@ -7,12 +7,13 @@ import pytest
 
 from src.cluster.guests.heartbeat import fetch_freeze_times
 from src.cluster.parsing import parse_machine
+from src.transport.endpoint import Endpoint
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import build_stub_reader
 from tests.support.faults import add_finished_task, delay_response
 from tests.support.overrides import set_machine, set_response
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
-from tests.support.periods import list_section
+from tests.support.periods import list_section, replay_state
 from tests.support.rrd import DAY, HOUR, MINUTE, build_rrd_rows
 from tests.support.scenarios import NOW, healthy_recording
 
@@ -224,3 +225,46 @@ def test_hanging_rrd_data_gets_two_requests_in_the_whole_cluster(monkeypatch):
     recovery.set()
     wait(requests, HANG_TIMEOUT)
     assert len(paths) == 2
+
+
+def test_a_reader_with_its_own_timeout_uses_the_queue_of_the_call(monkeypatch):
+    reader = build_stub_reader({}, {})
+    reader.throttle.shares_rrd_queue = True
+    queues = []
+    monkeypatch.setattr(reader.api, "start_get", lambda _endpoint, queue, _: queues.append(queue))
+    reader.prefetch(Endpoint(f"nodes/pve1/qemu/100{LAST_HOUR}"))
+    reader.with_timeout(3).prefetch(Endpoint(f"nodes/pve2/qemu/300{LAST_HOUR}"))
+    first, second = queues
+    assert first is not None
+    assert second is first
+
+
+def test_a_malformed_status_hides_no_other_vm(ask):
+    answer = ask(*FROZEN, set_status(DB, blockstat=[]), tool="list_machines", details=True)
+    assert list_section(answer, "Problems") == [WARNING]
+
+
+@pytest.mark.parametrize("arguments", [{}, {"node": "pve"}], ids=str)
+def test_a_long_list_says_that_details_would_find_a_frozen_vm(monkeypatch, arguments):
+    hint = "to check whether any VMs have frozen or have full file systems"
+    call = {"state": "frozen-vms/eleven-machines", "tool": "list_machines", **arguments}
+    answer = replay_state(monkeypatch, **call)
+    assert hint in answer.text
+    assert hint in " ".join(answer.data["notes"])
+    detailed = replay_state(monkeypatch, details=True, **call)
+    assert "VM 102 (db) on pve may be frozen" in detailed.text
+    assert hint not in detailed.text
+
+
+def test_the_advice_on_a_reboot_does_not_claim_to_list_the_frozen_vms(monkeypatch):
+    answer = replay_state(monkeypatch, "frozen-vms/panic-7-min")
+    assert answer.text.count("may be frozen") == 3
+    assert (
+        'Rebooting pve forces off these VMs, whose QEMU state is not "running": VM 105 (desk).'
+    ) in list_section(answer, "If pve is rebooted")
+
+
+@pytest.mark.parametrize("state", ["io-error", "suspended"])
+def test_the_advice_on_a_reboot_does_not_call_other_states_paused(ask, state):
+    answer = ask(set_status(DB, qmpstatus=state), tool="list_machines", node="pve2")
+    assert 'forces off these VMs, whose QEMU state is not "running": VM 300' in answer.text

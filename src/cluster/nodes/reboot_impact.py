@@ -61,7 +61,7 @@ class RebootOutcome(Enum):
     HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
     MOUNTS_SERVED_STORAGE = auto()  # a guest of the same node serves such a bind mount
     HAS_UNREAD_POOL = auto()  # it has a disk on a thin pool whose state is unknown
-    LOSES_POWER = auto()  # it is paused or frozen, so it cannot shut down
+    LOSES_POWER = auto()  # it cannot shut down in its QEMU state, such as paused or io-error
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
     STAYS_OFF = auto()

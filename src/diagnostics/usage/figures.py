@@ -70,9 +70,11 @@ def format_silence(usage: Usage) -> str:
     """Say when a VM's activity ceased, if it did. Coarse data can end hours before the period."""
     if not usage.silence:
         return ""
+    has_traffic = usage.network_average or usage.network_peak  # a low average is rounded to 0
+    caveat = "" if has_traffic else ", but passed-through devices are not measured"
     return (
         f"disk I/O and outgoing traffic stayed at zero from {usage.silence.since_time} up to the "
-        f"period's last measurement ({usage.silence.until_time})"
+        f"period's last measurement ({usage.silence.until_time}){caveat}"
     )
 
 

@@ -63,21 +63,22 @@ def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
 
 
 def describe_changes(measured: list[MachineUsage]) -> Iterator[str]:
-    """Name the machines whose usage has changed lastingly."""
-    # Silences come first, because a long list is cut off.
-    texts = [
+    """Name the silences and the other lasting changes. In one line, either could hide the other."""
+    silences = [
         f"{item.machine.short} {silence}"
         for item in measured
         if (silence := format_silence(item.usage))
     ]
-    texts += [
+    if silences:
+        yield f"Silent VMs: {join_truncated(silences, '; ')}."
+    changes = [
         f"{item.machine.short} {change}"
         for item in measured
         for metric in METRIC_LABELS
         if (change := format_change(item.usage, metric))
     ]
-    if texts:
-        yield f"Lasting changes: {join_truncated(texts, '; ')}."
+    if changes:
+        yield f"Lasting changes: {join_truncated(changes, '; ')}."
 
 
 def describe_missing_disk_io(

@@ -39,7 +39,7 @@ from .start_order import explain_start_order
 # The most harmful outcomes come first. Those in `start_order` go between these two tables.
 FAILURE_TEMPLATES = {
     RebootOutcome.LOSES_POWER: (
-        "Rebooting {node} forces off these paused or frozen VMs: {machines}."
+        'Rebooting {node} forces off these VMs, whose QEMU state is not "running": {machines}.'
     ),
     RebootOutcome.LACKS_STORAGE: (
         "After the reboot, {machines} will stay stopped while {node} cannot use storage {storages}."

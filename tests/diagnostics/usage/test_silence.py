@@ -69,11 +69,11 @@ def test_the_usage_has_both_times_and_is_no_problem(ask, version, since, until, 
     assert not list_section(answer, "Problems")
 
 
-def test_a_long_list_names_vms_but_no_containers_under_lasting_changes(ask):
+def test_a_long_list_names_silent_vms_but_no_containers(ask):
     silent = map(silence_for_29_hours, ("qemu/100", "lxc/200"))
     answer = ask(*silent, tool="list_machines", since="7d")
     assert (
-        "Lasting changes: VM 100 (web) disk I/O and outgoing traffic stayed at zero from Wed 14:30 "
+        "Silent VMs: VM 100 (web) disk I/O and outgoing traffic stayed at zero from Wed 14:30 "
         "up to the period's last measurement (today 19:00)."
     ) in list_section(answer, "Usage")
     machines = answer.data["machines"]
@@ -98,11 +98,27 @@ def test_the_backup_of_a_stopped_vm_is_no_silence(monkeypatch):
     assert "silence" not in usage_by_status["prelaunch"]
 
 
-def test_a_silence_is_named_even_if_other_changes_fill_the_list():
+@pytest.mark.parametrize("silent_count", [1, 10])
+def test_silences_and_changes_do_not_crowd_each_other_out(silent_count):
     vms = [parse_machine({}, {"vmid": n, "node": "pve1", "type": "qemu"}) for n in range(100, 111)]
-    usages = [Usage(cpu_change=UsageChange(0.1, 0.9, NOW, "19:03"))] * 10
-    usages.append(Usage(silence=Silence(NOW - HOUR, "today 18:03", NOW, "today 19:03")))
+    changed_count = len(vms) - silent_count
+    usages = [Usage(cpu_change=UsageChange(0.02, 0.95, NOW, "19:03"))] * changed_count
+    usages += [Usage(silence=Silence(NOW - HOUR, "today 18:03", NOW, "today 19:03"))] * silent_count
     measured = [MachineUsage(vm, None, usage) for vm, usage in zip(vms, usages, strict=True)]
-    (line,) = describe_changes(measured)
-    assert "stayed at zero" in line
-    assert line.endswith("and 1 more.")
+    silences, changes = describe_changes(measured)
+    assert silences.count("stayed at zero") == silent_count
+    assert changes.count("CPU rose from 2% to 95%") == changed_count
+
+
+@pytest.mark.parametrize("arguments", [{"name": "100"}, {}], ids=str)
+@pytest.mark.parametrize("traffic", [{}, {"netin": 60}, {"netout": 1}], ids=str)
+def test_only_a_silence_without_any_traffic_mentions_passthrough(ask, arguments, traffic):
+    def measure(time):
+        idle = SILENT | {"cpu": 0.1, "maxcpu": 1, "netin": 0}
+        return idle | {"diskread": 5000} | traffic if time < NOW - 2 * HOUR else idle
+
+    rows = build_rrd_rows(measure, {"timeframe": "day"}, NOW)
+    router = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=day", rows)
+    text = ask(router, tool="list_machines", since="3h", **arguments).text
+    assert "stayed at zero" in text
+    assert ("passed-through devices are not measured" in text) is (not traffic)
