@@ -8,7 +8,7 @@ from ...cluster.tasks.logs import build_log_endpoint
 from ...cluster.tasks.task import Task, parse_log_lines
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
-from ...text.formatting import pluralize
+from ...text.formatting import join_truncated, pluralize
 from ...text.period import Span
 from ...text.sanitize import quote
 from ...transport.endpoint import NO_GAP, Endpoint
@@ -65,11 +65,12 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
     reader = history.reader
     shutdowns = _list_long_shutdowns(history, period)
     if unread := shutdowns[MAX_SHUTDOWN_LOGS:]:
+        vms = dict.fromkeys(_format_vm(history, machines, task) for task in unread)
         reader.gaps.add(
             KILL_GAP_LABEL,
             f"only the logs of the {MAX_SHUTDOWN_LOGS} longest were read, which leaves out "
-            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; choose "
-            "a shorter period, or call list_machines with a name",
+            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; see the "
+            f"logs in Proxmox's Task History for {join_truncated(vms)}",
         )
     longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.start_time)
     reader.prefetch(*map(_build_endpoint, longest))
