@@ -119,9 +119,9 @@ def test_pip_installs_the_requirements_with_the_bounds(name):
 
 
 @pytest.mark.parametrize("start", ['"--from",', "pipx install --force", "pip install"])
-def test_the_readme_installs_the_package_with_the_bounds(start):
+def test_the_setup_page_installs_the_package_with_the_bounds(start):
     """With spaces around the @, a command that has lost its quotes would install from PyPI."""
-    assert f'{start} "mcp-proxmox[tested]@git+ADDRESS"' in (ROOT / "README.md").read_text()
+    assert f'{start} "mcp-proxmox[tested]@git+ADDRESS"' in (ROOT / "src/SETUP.md").read_text()
 
 
 def test_the_bundle_runs_with_the_bounds():

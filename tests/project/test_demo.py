@@ -212,9 +212,9 @@ def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(
     anyio.run(query_demo)
 
 
-def test_the_python_example_in_the_readme_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    (example,) = re.findall(r"(?s)```python\n(.*?)```", readme)
+def test_the_python_example_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
+    page = (ROOT / "src/SETUP.md").read_text(encoding="utf-8")
+    (example,) = re.findall(r"(?s)```python\n(.*?)```", page)
 
     async def run_example():
         async with serve_cluster(DemoCluster()) as environ:

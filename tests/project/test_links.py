@@ -1,4 +1,4 @@
-"""Test the links and anchors of the README, the reference and the developer guide."""
+"""Test the links and anchors of the four pages."""
 
 import re
 from urllib.parse import urlsplit
@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.process import ROOT
 
-PAGES = ("README.md", "src/REFERENCE.md", "src/README.md")
+PAGES = ("README.md", "src/SETUP.md", "src/REFERENCE.md", "src/README.md")
 
 
 def read_prose(path):
@@ -40,6 +40,6 @@ def test_every_link_leads_to_a_file_and_to_one_heading(page):
             assert list_anchors(target).count(anchor) == 1
 
 
-@pytest.mark.parametrize("page", ["README.md", "src/README.md"])
+@pytest.mark.parametrize("page", ["README.md", "src/SETUP.md", "src/README.md"])
 def test_the_other_pages_link_to_the_reference(page):
     assert ((ROOT / "src/REFERENCE.md").resolve(), "") in list_local_links(ROOT / page)

@@ -113,8 +113,8 @@ def broken_releases(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def read_uvx_command(repository: Path, folder: Path) -> list[str]:
-    """Return the command in the README's configuration for uvx, with its placeholders filled in."""
-    texts = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "README.md").read_text())
+    """Return the command in SETUP.md's configuration for uvx, with its placeholders filled in."""
+    texts = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "src/SETUP.md").read_text())
     (text,) = (text for text in texts if '"uvx"' in text)
     text = text.replace("/path/to", str(folder)).replace("ADDRESS", f"file://{repository}")
     return [UVX, *json.loads(text)["mcpServers"]["proxmox"]["args"]]

@@ -1,4 +1,4 @@
-"""Test the README's setup commands and script, which users paste into a root shell on a node."""
+"""Test the setup commands and script, which users paste into a root shell on a node."""
 
 import re
 import time
@@ -18,7 +18,8 @@ from tests.support.golden import assert_golden_text
 from tests.support.process import ROOT
 
 README = (ROOT / "README.md").read_text()
-SETUP_SCRIPT = re.findall(r"(?s)```sh\n(\(\n.*?)```", README)[0]
+SETUP_PAGE = (ROOT / "src/SETUP.md").read_text()
+SETUP_SCRIPT = re.findall(r"(?s)```sh\n(\(\n.*?)```", SETUP_PAGE)[0]
 SETUP_COMMANDS = re.findall(r"(?s)```sh\n(pveum user add .*?)```", README)[0]
 SECRET = "12345678-1234-1234-1234-1234567890ab"
 # Shell functions that imitate the commands of Proxmox VE 9.1.
@@ -125,8 +126,8 @@ def test_the_short_setup_commands_have_the_same_effect_as_the_setup_script(etc_p
     assert changes == (etc_pve / "user.cfg").read_text().replace(" --output-format json", "")
 
 
-def test_the_expire_option_from_the_readme_creates_a_token_for_30_days(etc_pve: Path) -> None:
-    ((option, place),) = re.findall(r"add `(--expire .+)` after `(.+?)`", README)
+def test_the_expire_option_creates_a_token_for_30_days(etc_pve: Path) -> None:
+    ((option, place),) = re.findall(r"add `(--expire .+)` after `(.+?)`", SETUP_PAGE)
     began = int(time.time())
     assert "PROXMOX_URL" in run_setup_script(
         etc_pve, SETUP_SCRIPT.replace(f" {place} ", f" {place} {option} ")

@@ -94,7 +94,7 @@ async def run_inspector_cli() -> Answers:
 
 
 async def run_claude_code() -> Answers:
-    """Register the server as README.md describes, and run Claude Code against a fake model API."""
+    """Register the server as SETUP.md describes, and run Claude Code against a fake model API."""
     await run_command("claude", "mcp", "add", "--scope", "user", "proxmox", "--", *SERVER_COMMAND)
     if "Connected" not in (listed := await run_command("claude", "mcp", "list")):
         raise RuntimeError(listed)
