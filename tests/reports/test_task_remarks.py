@@ -90,7 +90,7 @@ def test_only_the_ten_longest_shutdowns_are_read(ask, count, first):
     assert len(kills) == 10
     assert kills[0].startswith(f"VM 100 (web) was killed during its shutdown at {first}")
     assert (KILL_GAP in answer.text) is (count > 10)
-    assert ("Task History for VM 100 (web)" in answer.text) is (count > 10)
+    assert ("Task History of pve1" in answer.text) is (count > 10)
     assert ("leaves out 1 shutdown " in " ".join(answer.data["not_seen"])) is (count > 10)
 
 

@@ -65,12 +65,13 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
     reader = history.reader
     shutdowns = _list_long_shutdowns(history, period)
     if unread := shutdowns[MAX_SHUTDOWN_LOGS:]:
-        vms = dict.fromkeys(_format_vm(history, machines, task) for task in unread)
+        # A VM's own Task History lacks the tasks from its earlier nodes.
+        nodes = join_truncated(sorted({task.node for task in unread}))
         reader.gaps.add(
             KILL_GAP_LABEL,
             f"only the logs of the {MAX_SHUTDOWN_LOGS} longest were read, which leaves out "
-            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; see the "
-            f"logs in Proxmox's Task History for {join_truncated(vms)}",
+            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; look for "
+            f'"terminating now" in the shutdown logs in the Task History of {nodes}',
         )
     longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.start_time)
     reader.prefetch(*map(_build_endpoint, longest))
