@@ -85,12 +85,14 @@ def test_other_shutdowns_get_no_remark_in_a_period(ask, state):
 
 @pytest.mark.parametrize(("count", "first"), [(10, "18:00"), (11, "18:05")])
 def test_only_the_ten_longest_shutdowns_are_read(ask, count, first):
-    answer = ask(*(add_shutdown(n * 300, seconds=60 + n) for n in range(count)), since="3h")
+    shortest = add_shutdown(seconds=60, node="pve2")
+    others = (add_shutdown(n * 300, seconds=60 + n) for n in range(1, count))
+    answer = ask(shortest, *others, since="3h")
     kills = list_kills(answer)
     assert len(kills) == 10
     assert kills[0].startswith(f"VM 100 (web) was killed during its shutdown at {first}")
     assert (KILL_GAP in answer.text) is (count > 10)
-    assert ("Task History of pve1" in answer.text) is (count > 10)
+    assert ("Task History of pve2" in answer.text) is (count > 10)
     assert ("leaves out 1 shutdown " in " ".join(answer.data["not_seen"])) is (count > 10)
 
 

@@ -70,8 +70,8 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
         reader.gaps.add(
             KILL_GAP_LABEL,
             f"only the logs of the {MAX_SHUTDOWN_LOGS} longest were read, which leaves out "
-            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; look for "
-            f'"terminating now" in the shutdown logs in the Task History of {nodes}',
+            f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; look "
+            f'for "terminating now" in the shutdown logs in the Task History of {nodes}',
         )
     longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.start_time)
     reader.prefetch(*map(_build_endpoint, longest))
