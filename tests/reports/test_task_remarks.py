@@ -96,6 +96,14 @@ def test_only_the_ten_longest_shutdowns_are_read(ask, count, first):
     assert ("leaves out 1 shutdown " in " ".join(answer.data["not_seen"])) is (count > 10)
 
 
+@pytest.mark.parametrize(("status", "seconds"), [("OK", 90), ("received interrupt", 200)])
+def test_later_shutdowns_that_are_shorter_or_failed_hide_no_kill(ask, status, seconds):
+    later = (add_shutdown(n * 300, seconds, log=(), status=status) for n in range(1, 11))
+    answer = ask(add_shutdown(), *later, since="3h")
+    assert len(list_kills(answer)) == 1
+    assert (KILL_GAP in answer.text) is (status == "OK")
+
+
 def test_a_lost_log_of_a_shutdown_is_not_checked_and_hides_no_other_kill(ask):
     def delay_logs(recorded):
         for path, response in recorded["before"].items():
@@ -104,7 +112,7 @@ def test_a_lost_log_of_a_shutdown_is_not_checked_and_hides_no_other_kill(ask):
 
     answer = ask(add_shutdown(), delay_logs, add_shutdown(at=600), since="3h")
     assert len(list_kills(answer)) == 1
-    assert any(KILL_GAP in line for line in list_section(answer, "Not checked"))
+    assert any(f"{KILL_GAP} on pve1" in line for line in list_section(answer, "Not checked"))
 
 
 def test_a_kill_is_not_attributed_to_a_later_vm_with_the_same_id(ask):

@@ -51,9 +51,10 @@ def parse_freeze_age(first: GuestStatus, last: GuestStatus, now: float) -> int |
 
 
 def _parse_silent_since(status: GuestStatus, now: float) -> float | None:
-    """Return the time of the last balloon report or disk request, if it is suspiciously old.
+    """Return the time of the last balloon report or disk request.
 
-    Returns None for a VM without a heartbeat, and for a malformed status.
+    Returns None if that was less than MIN_SILENT_MINUTES ago, if the VM has no heartbeat, or if the
+    status is malformed.
     """
     last_report = _parse_last_report(status)
     drives = status.get("blockstat", {})

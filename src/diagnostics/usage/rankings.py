@@ -63,7 +63,7 @@ def _format_ranked_machine(item: MachineUsage, metric: Metric) -> str:
 
 
 def describe_changes(measured: list[MachineUsage]) -> Iterator[str]:
-    """Name the silences and the other lasting changes. In one line, either could hide the other."""
+    """List silences and lasting changes on separate lines, because a long line is cut off."""
     silences = [
         f"{item.machine.short} {silence}"
         for item in measured
