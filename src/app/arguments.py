@@ -5,7 +5,9 @@ features. Other MCP clients silently replace a value that is out of bounds.
 """
 
 import json
+import logging
 import re
+import sys
 from functools import partial
 from inspect import getdoc
 from typing import Annotated, Any
@@ -18,6 +20,7 @@ from pydantic.json_schema import SkipJsonSchema
 from .. import models
 from ..text.identifiers import IDENTIFIER_FORMATS
 from ..text.sanitize import sanitize
+from .log_handler import NonBlockingHandler
 
 Schema = dict[str, Any]
 OptionalText = str | SkipJsonSchema[None]  # the schema has only the string, and thus no union
@@ -137,6 +140,17 @@ class StrictServer(MCPServer[Any]):
     """
 
     shows_notes = False  # set by the flag --notes
+
+    def run(self, *args: Any, **kwargs: Any) -> None:
+        """Run the server, with the audit log on stderr unless the program has set up logging.
+
+        The SDK's commands, such as `mcp run`, call this method instead of `main`.
+        """
+        log = logging.getLogger("mcp-proxmox")
+        if sys.stderr and not log.hasHandlers():
+            # The handler stays, because a power action can log its outcome after this call returns.
+            log.addHandler(NonBlockingHandler())
+        super().run(*args, **kwargs)
 
     async def list_tools(self) -> Any:
         tools = await super().list_tools()

@@ -109,4 +109,4 @@ def get_or_create_client(settings: Settings) -> ProxmoxClient:
 def log_settings(settings: Settings) -> None:
     """Log the Proxmox URLs, once each time that the settings change."""
     warning = "" if settings.verify_ssl else " (the certificate is NOT verified)"
-    log.info("Serving MCP over stdio for %s%s", ", ".join(settings.urls), warning)
+    log.info("Serving MCP for %s%s", ", ".join(settings.urls), warning)

@@ -7,8 +7,6 @@ import logging
 import os
 import signal
 import sys
-from logging.handlers import QueueHandler, QueueListener
-from queue import Queue
 from threading import Event, Thread
 from typing import Any
 
@@ -18,26 +16,14 @@ from ..settings import VARIABLES, Settings
 from ..version import VERSION
 from .arguments import StrictServer
 from .calls import log_settings
+from .log_handler import NonBlockingHandler
 
 HELP_EPILOG = f"Settings are read from the environment or a .env file: {', '.join(VARIABLES)}."
 GC_THRESHOLD = 20_000  # allocations; Python's default makes a large list run dozens of collections
-MAX_WAITING_LOG_LINES = 10_000
 STDIN_ADVICE = "docker run needs -i, because MCP clients talk to this server over stdin."
 
 log = logging.getLogger("mcp-proxmox")
-_log_queue: Queue[logging.LogRecord] = Queue(MAX_WAITING_LOG_LINES)
 _message_received = Event()
-
-
-class NonBlockingHandler(QueueHandler):
-    """Passes log lines to a writer thread, so that an unread stderr pipe cannot block a call.
-
-    If the queue is full, new lines are dropped. A power action is sent even then: an emergency stop
-    must not depend on the log, and Proxmox records each action as a task.
-    """
-
-    def flush(self) -> None:
-        _log_queue.join()
 
 
 def run(mcp: StrictServer) -> None:
@@ -60,14 +46,7 @@ def run(mcp: StrictServer) -> None:
     # Without -i, a container's stdin is the null device.
     if os.getpid() == 1 and os.fstat(0).st_rdev == os.stat(os.devnull).st_rdev:
         sys.exit(f"ERROR: {STDIN_ADVICE}")
-    QueueListener(_log_queue, logging.StreamHandler()).start()
-    logging.raiseExceptions = False  # a full queue would be reported on the blocked stderr
-    logging.basicConfig(
-        handlers=[NonBlockingHandler(_log_queue)],
-        level=logging.ERROR,
-        format="%(asctime)s %(levelname)s %(message)s",
-        datefmt="%Y-%m-%dT%H:%M:%S%z",
-    )
+    logging.basicConfig(handlers=[NonBlockingHandler()], level=logging.ERROR)
     # PID 1 ignores signals for which it has no handler.
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, _exit_now)

@@ -1,0 +1,89 @@
+"""Test the ways to load server.py, and a server that is started with `mcp.run()`."""
+
+import os
+import re
+import subprocess
+import sys
+from contextlib import suppress
+
+import pytest
+
+from src.server import mcp
+from tests.support.process import ROOT, Server
+
+SERVER_FILE = str(ROOT / "src/server.py")
+# Like the SDK's commands, this loads the file under another name and outside sys.modules.
+LOAD_AND_RUN = f"""
+from importlib.util import module_from_spec, spec_from_file_location
+spec = spec_from_file_location("any_name", {SERVER_FILE!r})
+module = module_from_spec(spec)
+spec.loader.exec_module(module)
+module.mcp.run()
+"""
+PROGRAM_WITH_OWN_SETUP = """
+import logging, signal
+from src.server import mcp
+logging.basicConfig(format="own: %(message)s")
+signal.signal(signal.SIGTERM, print)
+mcp.run()
+logging.error("returned, with %s", signal.getsignal(signal.SIGTERM).__name__)
+"""
+
+
+def run_script(script, *arguments, cwd=ROOT):
+    command = [sys.executable, "-W", "error", "-c", script, *arguments]
+    return subprocess.check_output(command, cwd=cwd, stdin=subprocess.DEVNULL, text=True)
+
+
+def test_importing_the_file_without_its_package_only_imports_it():
+    script = "from server import log, mcp; import sys; print(log.hasHandlers(), '' in sys.path)"
+    assert run_script(script, cwd=ROOT / "src") == "False True\n"
+
+
+def test_run_path_runs_the_file_as_a_script(tmp_path):
+    script = f"import runpy; runpy.run_path({SERVER_FILE!r})"
+    assert run_script(script, "--version", cwd=tmp_path).startswith("mcp-proxmox 1.")
+
+
+def test_a_server_that_the_sdk_loads_has_an_audit_log(configured, sample_cluster, tmp_path):
+    with Server([sys.executable, "-c", LOAD_AND_RUN, "run", SERVER_FILE], cwd=tmp_path) as server:
+        assert len(server.request("tools/list")["tools"]) == 6
+        server.call_tool("stop_machine", vm_id=100, node="pve1")
+        log = server.close()
+    assert re.match(r'\S+ INFO audit action=shutdown machine=100 .* outcome="VM 100', log[-1])
+
+
+def test_a_full_log_pipe_blocks_neither_a_call_nor_the_exit(configured, sample_cluster):
+    read_end, write_end = os.pipe()
+    os.set_blocking(write_end, False)
+    with suppress(BlockingIOError):
+        while True:
+            os.write(write_end, b" ")
+    os.set_blocking(write_end, True)
+    with Server([sys.executable, "-c", LOAD_AND_RUN], stderr=write_end) as server:
+        result = server.call_tool("stop_machine", vm_id=100, node="pve1")
+        server.close()
+    for end in (read_end, write_end):
+        os.close(end)
+    assert result["structuredContent"]["changed"]
+
+
+def test_a_program_keeps_its_logging_and_signal_handlers(configured, sample_cluster):
+    with Server([sys.executable, "-c", PROGRAM_WITH_OWN_SETUP]) as server:
+        server.call_tool("stop_machine", vm_id=100, node="pve1")
+        log = server.close()
+    assert all(line.startswith("own: ") for line in log)
+    assert log[-2].startswith("own: audit action=shutdown")
+    assert log[-1] == "own: returned, with print"
+
+
+@pytest.mark.parametrize("transport", ["sse", "streamable-http"])
+def test_a_program_keeps_its_transport(monkeypatch, transport):
+    received = []
+
+    async def serve(**options):
+        received.append(options)
+
+    monkeypatch.setattr(mcp, f"run_{transport.replace('-', '_')}_async", serve)
+    mcp.run(transport, port=8123)
+    assert received == [{"port": 8123}]
