@@ -114,6 +114,8 @@ def parse_arguments(
         is_power_tool = "vm_id" in parameters  # list_machines must not recommend itself
         if is_power_tool and not ("vm_id" in parsed and "node" in parsed):
             advice = " Use list_machines to find a machine's vm_id and node."
+        elif "name" in parameters and any(key.lower().endswith(("id", "ids")) for key in refused):
+            advice = " To look up a machine by its ID, pass the ID as name."
         raise ToolError(f"Nothing was sent to Proxmox: {'; '.join(problems)}.{advice}")
     return parsed
 
@@ -183,6 +185,8 @@ class StrictServer(MCPServer[Any]):
         if unknown:  # only a lenient tool gets here with unknown arguments
             names = sanitize(", ".join(unknown), 60)
             note = f"Ignored arguments: {names}. This list always covers all nodes."
+            if "since" in known and unknown != ["node"]:
+                note += ' For a past period, use since (such as "3h") and optionally until.'
             result.content[0].text += f"\n\n{note}"
             result.structured_content["notes"].append(note)
         return result

@@ -8,6 +8,7 @@ from string import punctuation
 
 from ..models import RUN_STATES, Machine, ProxmoxError
 from ..text.formatting import inflect, join_truncated
+from ..text.identifiers import parse_node_name, parse_text_argument
 from ..text.sanitize import quote, sanitize
 
 MAX_MACHINES_WITH_DEFAULT_DETAILS = 10  # details need several requests per machine
@@ -118,6 +119,18 @@ class Filters:
     def __str__(self) -> str:
         """Example: "status paused, name web"."""
         return ", ".join(f"{key} {value}" for key, value in vars(self).items() if value)
+
+
+def parse_filters(node: object, status: object, name: object, tag: object, pool: object) -> Filters:
+    """Validate the filter arguments. Raises ProxmoxError if one is invalid."""
+    node_name = parse_text_argument("node", node)
+    return Filters(
+        node=node_name and parse_node_name(node_name),
+        status=parse_status(parse_text_argument("status", status)),
+        name=parse_text_argument("name", name),
+        tag=parse_text_argument("tag", tag),
+        pool=parse_text_argument("pool", pool),
+    )
 
 
 def parse_status(text: str | None) -> str | None:

@@ -1,4 +1,4 @@
-"""The valid forms of a machine's ID and a node's name, for the tools and for ProxmoxClient."""
+"""The valid forms of IDs, node names and text arguments, for the tools and for ProxmoxClient."""
 
 import re
 
@@ -23,6 +23,21 @@ def parse_vm_id(value: object) -> int:
 def parse_node_name(value: object) -> str:
     """Raises ProxmoxError if the value cannot be a node's name."""
     return _parse("node", value)
+
+
+def parse_text_argument(parameter: str, value: object) -> str | None:
+    """Accept a string or None, and take an integer as text. Raises ProxmoxError otherwise.
+
+    The text of other types can mislead: timedelta(hours=3) would be the clock time 3:00:00.
+    """
+    if value is None or isinstance(value, str):
+        return value
+    if isinstance(value, int) and not isinstance(value, bool):
+        return str(value)
+    raise ProxmoxError(
+        f"Nothing was sent to Proxmox: {parameter} must be a string, not {type(value).__name__}",
+        'Examples: "3h", "2026-12-24 02:00".' if parameter in ("since", "until") else "",
+    )
 
 
 def _parse(parameter: str, value: object) -> str:

@@ -109,6 +109,22 @@ def test_the_report_lists_the_searched_paths_if_no_env_file_exists(monkeypatch, 
     assert expected in capfd.readouterr().out
 
 
+def test_an_installed_copy_reads_an_env_file_in_site_packages_but_proposes_none(
+    monkeypatch, capfd, tmp_path
+):
+    for name in VARIABLES:
+        monkeypatch.delenv(name, raising=False)
+    packages = tmp_path / "site-packages"
+    packages.mkdir()
+    monkeypatch.setattr("src.settings.PROJECT", packages)
+    monkeypatch.setattr("src.settings.__file__", str(packages / "mcp_proxmox/settings.py"))
+    assert not run_check()
+    assert f"No .env file exists at {tmp_path / '.env'}. Create one" in capfd.readouterr().out
+    (packages / ".env").write_text("PROXMOX_USER=mcp@pve")
+    assert not run_check()
+    assert f"Settings were read from {packages / '.env'}" in capfd.readouterr().out
+
+
 def test_a_closed_stdout_ends_the_report_without_an_error(
     cluster: Cluster, configured: dict[str, str], tmp_path: Path
 ) -> None:

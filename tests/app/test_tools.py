@@ -102,6 +102,21 @@ def test_extra_arguments_from_mcp_clients_are_ignored(call: Call, sample_cluster
             assert text.endswith("Ignored arguments: node. This list always covers all nodes.")
 
 
+def test_only_the_overview_names_since_for_an_ignored_argument(ask):
+    overview = ask(hours=3)
+    for text in (overview.text, overview.data["notes"][-1]):
+        assert 'For a past period, use since (such as "3h")' in text
+    assert ask(tool="list_storage", hours=3).text.endswith("This list always covers all nodes.")
+
+
+@pytest.mark.parametrize(
+    ("argument", "has_hint"), [("vm_id", True), ("vmid", True), ("ID", True), ("type", False)]
+)
+def test_a_refused_id_argument_points_to_the_name_filter(ask, argument, has_hint):
+    answer = ask(tool="list_machines", expect=Outcome.ERROR, **{argument: 101})
+    assert answer.text.endswith("pass the ID as name.") is has_hint
+
+
 async def list_tools() -> Any:
     async with Client(server.mcp) as client:
         return (await client.list_tools()).tools

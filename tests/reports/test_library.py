@@ -1,12 +1,14 @@
 """Test that ProxmoxClient's methods give the values of the tools, and refuse the same input."""
 
 import json
-from dataclasses import asdict
+from dataclasses import asdict, fields
+from datetime import timedelta
 
 import pytest
+from pydantic import TypeAdapter
 
 from src.client import ProxmoxClient
-from src.models import ProxmoxError
+from src.models import Machines, ProxmoxError, Storages
 from tests.support.changing_cluster import ChangingCluster
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import call_tool
@@ -14,7 +16,7 @@ from tests.support.outcomes import Outcome
 from tests.support.overrides import set_resource, set_response
 from tests.support.periods import build_recorded_call
 from tests.support.replay import load_recording
-from tests.support.scenarios import healthy_recording
+from tests.support.scenarios import NOW, healthy_recording
 
 RECORDINGS = {
     "8.4": lambda: load_recording("lists"),
@@ -162,3 +164,40 @@ def test_a_slow_node_is_awaited_under_its_name_or_alias(start_cluster, node):
     path = f"/nodes/{node}/status"
     start_cluster(set_response(path, {"memory": {"used": 5}}), delay_response(path, 15))
     assert ProxmoxClient().get_node_resources(node).memory_used == 5
+
+
+def test_a_list_result_has_a_length_indexes_and_slices(client):
+    machines, storages = client.get_all_machines(), client.get_all_storage()
+    for result, rows in ((machines, machines.machines), (storages, storages.storages)):
+        assert (len(result), result[0], result[:2]) == (len(rows), rows[0], rows[:2])
+
+
+@pytest.mark.parametrize("result", [Machines("", [], []), Storages("", [], [], [])])
+def test_an_empty_result_is_true_and_is_serialised_with_its_fields(result):
+    assert result
+    assert len(result) == 0
+    assert list(asdict(result)) == [field.name for field in fields(result)]
+    assert TypeAdapter(type(result)).dump_python(result) == asdict(result)
+
+
+def test_an_integer_in_a_filter_or_period_is_taken_as_text(monkeypatch):
+    ChangingCluster(healthy_recording()).start(monkeypatch)
+    client = ProxmoxClient()
+    assert [machine.vm_id for machine in client.get_all_machines(name=100)] == [100]
+    assert client.get_all_machines(tag=2026, pool=7).machines == []
+    start = NOW - 7200
+    for method in (client.get_overview, client.get_all_machines):
+        period = method(since=start, until=start + 3600).period
+        assert (period.since, period.until) == (start, start + 3600)
+
+
+@pytest.mark.parametrize("argument", ["node", "status", "name", "tag", "pool", "since", "until"])
+def test_other_types_in_a_filter_or_period_are_refused(proxmox, argument):
+    for value in (timedelta(hours=3), True, 1.5, ["web"]):
+        with pytest.raises(ProxmoxError, match=f"Nothing was sent.*: {argument} must be a string"):
+            ProxmoxClient().get_all_machines(**{argument: value})
+
+
+def test_the_overview_refuses_a_timedelta_with_an_example(proxmox):
+    with pytest.raises(ProxmoxError, match=r'since must be a string, not timedelta.*"3h"'):
+        ProxmoxClient().get_overview(since=timedelta(hours=3))
