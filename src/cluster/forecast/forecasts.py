@@ -21,6 +21,7 @@ from ..storage.history import (
 from ..storage.shared_space import (
     fetch_sharers,
     fetch_storages_in_same_space,
+    get_free_space,
     list_possible_sharers,
 )
 from ..storage.storages import list_node_storages
@@ -49,6 +50,7 @@ class Forecast(NamedTuple):
         is_filled_by_others: Whether other data is known to explain the date.
         growing_sharer: The name of the storage that holds this data, or "" if none does.
         peak: The peak that the date is for, if any.
+        weekly_loss: The bytes per week if the date rests on weekly steps, or else 0.
     """
 
     storage: Storage
@@ -56,6 +58,7 @@ class Forecast(NamedTuple):
     is_filled_by_others: bool = False
     growing_sharer: str = ""
     peak: BackupPeak | None = None
+    weekly_loss: float = 0
 
 
 def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -198,12 +201,14 @@ def _has_same_usage(first: Storage, second: Storage) -> bool:
 
 def _build_dated_forecast(outlook: Outlook, growth: Growth, space: list[Outlook]) -> Forecast:
     storage = replace(outlook.storage, full_in_days=growth.days, usage_trend="growing")
+    weekly_loss = 7 * growth.pace * get_free_space(storage) if growth.is_weekly else 0
+    forecast = Forecast(storage, outlook.surge, weekly_loss=weekly_loss)
     min_pace = MIN_OWN_GROWTH_RATIO * growth.pace
     growing = [member.storage for member in space if member.own_pace > min_pace]
     if sharer := _choose_growing_sharer(outlook.storage, growing):
-        return Forecast(storage, outlook.surge, is_filled_by_others=True, growing_sharer=sharer)
+        return forecast._replace(is_filled_by_others=True, growing_sharer=sharer)
     has_hardly_grown = outlook.recent_pace is not None and outlook.recent_pace < min_pace
-    return Forecast(storage, outlook.surge, is_filled_by_others=has_hardly_grown and not growing)
+    return forecast._replace(is_filled_by_others=has_hardly_grown and not growing)
 
 
 def _date_by_peak(forecast: Forecast, peak: BackupPeak) -> Forecast:

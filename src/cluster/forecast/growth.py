@@ -43,10 +43,12 @@ class Growth(NamedTuple):
         days: The whole days that are left.
         pace: The fraction of today's free space that it takes per day. Unlike bytes, this can be
             compared between Ceph pools with different numbers of copies.
+        is_weekly: Whether the date rests on weekly steps.
     """
 
     days: int
     pace: float
+    is_weekly: bool = False
 
 
 def find_own_growth(
@@ -71,13 +73,18 @@ def _find_growth(
     rate = max(measure_recurring_rate(week, scale) for scale in scales)
     days = calculate_days_left(current, rate)
     weekly_rate = measure_rate_of_weekly_steps(month)
+    is_weekly = False
     if weekly_rate > WEEKLY_RATE_FACTOR * rate:
         rate = weekly_rate
-        days = min(days, _calculate_days_to_overflow(week, month, current, weekly_rate))
+        days_to_overflow = _calculate_days_to_overflow(week, month, current, weekly_rate)
+        is_weekly = days_to_overflow <= days
+        days = min(days, days_to_overflow)
     elif days < FORECAST_NOTICE_DAYS + 1:
         rate = _follow_fast_day(week, current, rate)
         days = calculate_days_left(current, rate)
-    return Growth(int(days), rate / current.free) if days < FORECAST_HORIZON_DAYS else None
+    if days >= FORECAST_HORIZON_DAYS:
+        return None
+    return Growth(int(days), rate / current.free, is_weekly)
 
 
 def calculate_days_left(current: Measurement, rate: float) -> float:

@@ -24,6 +24,7 @@ from ...cluster.storage.shared_space import (
     fetch_pool_members,
     fetch_sharers,
     group_by_file_system,
+    is_on_root_disk,
     list_possible_sharers,
     shares_root_disk,
 )
@@ -62,8 +63,7 @@ def fetch_shortages(
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:
             forecast = _choose_forecast(group, forecasts)
-            is_imminent = forecast.storage.full_in_days == 0
-            root_disk = _find_root_disk(reader, group, relevant) if is_imminent else []
+            root_disk = _find_root_disk(reader, group, relevant, forecast)
             yield Shortage(severity, [*group, *root_disk], forecast)
 
 
@@ -103,14 +103,21 @@ def _choose_forecast(group: list[Storage], forecasts: list[Forecast]) -> Forecas
 
 
 def _find_root_disk(
-    reader: ClusterReader, group: list[Storage], storages: list[Storage]
+    reader: ClusterReader, group: list[Storage], storages: list[Storage], forecast: Forecast
 ) -> list[Storage]:
-    """Return the root disk if it shares a group's space, and the group does not include it yet."""
-    if any(storage.storage == ROOT_DISK for storage in group):
-        return []
+    """Return the root disk if it shares a group's space, and is not reported as full already."""
     node = reader.nodes[group[0].nodes[0]]
-    is_shared = any(shares_root_disk(storage, node, storages) for storage in group)
-    return [build_root_disk(node, storages)] if is_shared else []
+    root_disk = build_root_disk(node, storages, are_fresh=True)
+    if _overlap([root_disk], storages):
+        return []
+    if any(is_on_root_disk(storage, node, storages) for storage in group):
+        return [root_disk]
+    # Equal free space is weaker evidence: any two full disks have it. Without a ZFS storage, the
+    # next step would also become du -x, which skips the other datasets of the root's pool.
+    has_zfs_storage = any(storage.type == "zfspool" for storage in group)
+    is_imminent = forecast.storage.full_in_days == 0
+    has_same_free_space = any(shares_root_disk(storage, node, storages) for storage in group)
+    return [root_disk] if has_same_free_space and (has_zfs_storage or is_imminent) else []
 
 
 def _fetch_groups_sharing_space(

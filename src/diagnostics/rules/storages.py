@@ -330,6 +330,9 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
         yield f"Storage {name} will be {format_days_left(days)}."
     if forecast.surge:
         yield _describe_surge(forecast.surge)
+    elif forecast.weekly_loss:
+        amount = format_bytes(forecast.weekly_loss).replace(".0 ", " ")
+        yield f"The forecast assumes that the free space falls in steps, by about {amount} a week."
     if forecast.peak:
         yield _describe_peak(forecast.peak)
     if forecast.growing_sharer:

@@ -76,7 +76,6 @@ def test_a_full_pool_without_a_storage_is_reported(list_problems, call):
 @pytest.mark.parametrize(
     ("state", "name"),
     [
-        ("full-by-data", "101"),
         ("full-by-snapshots", "101"),
         ("full-by-reservations", "100"),
         ("raidz-full-bind-mount", "100"),
@@ -84,6 +83,11 @@ def test_a_full_pool_without_a_storage_is_reported(list_problems, call):
 )
 def test_a_machine_on_another_pool_gets_no_warning(list_problems, state, name):
     assert list_problems(state, name=name) == []
+
+
+def test_a_full_root_pool_also_concerns_a_machine_on_another_pool(list_problems):
+    (problem,) = list_problems("full-by-data", name="101")
+    assert "the node will be unable to write its configuration" in problem
 
 
 @pytest.mark.parametrize("call", [*CALLS_ABOUT_THE_HOST, {"name": "202"}], ids=str)
@@ -250,7 +254,7 @@ def test_a_full_storage_is_reported_without_the_list_of_pools(list_problems, sta
 
 def test_the_disks_of_a_storage_that_only_shares_the_space_are_not_blamed(list_problems):
     (problem,) = list_problems("full-by-data", lose(POOLS))
-    assert 'It shares its free space with storage "local-zfs". When its space' in problem
+    assert 'It shares its free space with storage "local-zfs", the root disk. When its' in problem
     assert "backups to it will fail" in problem
     assert "Largest disks" not in problem
 

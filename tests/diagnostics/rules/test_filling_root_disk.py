@@ -1,0 +1,86 @@
+"""Test what the finding on a filling storage says about the root disk and about weekly steps."""
+
+import pytest
+
+from tests.support.overrides import set_row, set_storage
+from tests.support.periods import list_section
+from tests.support.shared_pools import fill_rpool, grow_nightly, replay_pools
+from tests.support.storage_series import (
+    GIB,
+    STEPS,
+    list_space_problems,
+    replay_host,
+    set_history,
+    set_month,
+)
+from tests.support.tasks import DAY
+
+WEEKLY_STEPS = "The forecast assumes that the free space falls in steps, by about 17 GiB a week."
+ROOT_EFFECT = "the node will be unable to write its configuration"
+
+
+def set_root_disk(used, total):
+    return set_row("/nodes", "node", "pve", disk=int(used * GIB), maxdisk=total * GIB)
+
+
+def grow_weekly(age):
+    """The last backup was 5.5 days ago."""
+    return 79 - 17 * ((age + 1.5 * DAY) // (7 * DAY))
+
+
+def fill(name, used_at, step=STEPS[0]):
+    def figures_at(age):
+        return 94, used_at(age)
+
+    return *set_history(name, figures_at, step, reserve=5), set_month(name, figures_at, step)
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
+def test_weekly_backups_to_local_fill_the_root_disk_in_steps(monkeypatch, step, tool):
+    state = *fill("local", grow_weekly, step), set_root_disk(79, 94)
+    assert list_space_problems(replay_host(monkeypatch, *state, tool=tool)) == [
+        (
+            'WARNING: Storage "local" on pve is 84% full and will be full in about 1 day at its recent '
+            f"rate. It shares its file system with the root disk. {WEEKLY_STEPS} When its space runs "
+            f"out, backups to it will fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
+            "to see what uses the space."
+        )
+    ]
+
+
+def test_nightly_growth_gets_no_rate(monkeypatch):
+    (problem,) = list_space_problems(replay_host(monkeypatch, *fill("local", grow_nightly(2, 79))))
+    assert "will be full" in problem
+    assert "GiB" not in problem
+
+
+def test_a_neighbours_weekly_steps_are_a_fall_of_the_free_space(monkeypatch):
+    state = fill_rpool(STEPS[0], media_at=grow_weekly, free=30, disks_at=lambda _: 200)
+    (problem,) = list_space_problems(replay_pools(monkeypatch, *state))
+    assert WEEKLY_STEPS in problem
+
+
+def test_a_full_usb_disk_is_not_the_file_system_of_a_full_root_disk(monkeypatch):
+    usb = set_storage("usb", used=200 * GIB, total=200 * GIB, avail=0)
+    (problem,) = list_space_problems(replay_host(monkeypatch, usb, set_root_disk(94, 94)))
+    assert "root disk" not in problem
+
+
+def test_a_lone_dataset_of_the_root_pool_keeps_its_own_next_step(monkeypatch):
+    answer = replay_host(monkeypatch, *fill("local", grow_weekly), set_root_disk(3, 18))
+    (problem,) = list_space_problems(answer)
+    assert "Run du in the storage's directory" in problem
+
+
+def test_a_filling_root_pool_names_the_root_disk(monkeypatch):
+    state = *fill_rpool(STEPS[0], grow_nightly(10, 400), free=100), set_root_disk(3, 103)
+    (problem,) = list_space_problems(replay_pools(monkeypatch, *state, name="101"))
+    assert ROOT_EFFECT in problem
+    assert "zfs list -o space" in problem
+
+
+def test_old_figures_of_the_root_disk_do_not_undo_a_cleanup(monkeypatch):
+    state = *fill("local", grow_weekly), set_root_disk(94, 94)
+    (problem,) = list_section(replay_host(monkeypatch, *state, tool="list_storage"), "Problems")
+    assert ROOT_EFFECT in problem
