@@ -64,7 +64,18 @@ def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
     endpoint = CONTAINER_LIST if _probe_pool_list_unsent(reader, node) else ZFS_POOLS
     if is_timeout(reader.fetch(endpoint, node)) and probe_hung(reader, node, CONTAINER_LIST.path):
         return True
-    return probe_unreachable(reader, node)
+    return probe_unreachable(reader, node) or probe_daemon_refusing(reader, node)
+
+
+def probe_daemon_refusing(reader: ClusterReader, node: str) -> bool:
+    """Whether pveproxy could not connect to pvedaemon for either list (595 Connection refused).
+
+    A single refusal can come from a restart of pvedaemon.
+    """
+    if _probe_pool_list_unsent(reader, node):
+        return False
+    errors = (reader.fetch_error(endpoint, node) for endpoint in (ZFS_POOLS, CONTAINER_LIST))
+    return all(error and error.status == 595 for error in errors)
 
 
 def _probe_pool_list_unsent(reader: ClusterReader, node: str) -> bool:

@@ -17,6 +17,7 @@ from ...cluster.nodes.load import fetch_arc_sizes
 from ...cluster.nodes.nodes import (
     fetch_cluster_members,
     fetch_nodes,
+    probe_daemon_refusing,
     probe_unresponsive,
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
@@ -127,7 +128,8 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
     if is_down:
         command = "systemctl status pveproxy pvedaemon"
         # Stuck workers cause a timeout. 595 means that no connection was made.
-        reload = "" if error and error.status == 595 else RELOAD_ADVICE
+        is_refused = (error and error.status == 595) or probe_daemon_refusing(reader, node.node)
+        reload = "" if is_refused else RELOAD_ADVICE
         if node.online_in_cluster:
             problem = "online in the cluster, but not responding to API requests"
             return NodeOutage(Severity.CRITICAL, problem, reload, command, is_member=True)

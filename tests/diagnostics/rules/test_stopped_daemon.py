@@ -1,0 +1,39 @@
+"""Test a node whose pvedaemon is down while its pveproxy still responds."""
+
+import pytest
+
+from tests.support.faults import PVE3_OFFLINE, add_finished_task
+from tests.support.overrides import set_response
+from tests.support.storage_series import replay_host
+
+LISTS = ("disks/zfs", "lxc")
+
+
+def refuse(*paths, node="pve3", reason="Connection refused"):
+    return [set_response(f"/nodes/{node}/{path}", None, 595, reason) for path in paths]
+
+
+def test_a_host_that_refuses_both_lists_is_unresponsive(monkeypatch):
+    problem = replay_host(monkeypatch, *refuse(*LISTS, node="pve")).data["attention"][0]
+    assert problem.startswith("CRITICAL: Node pve is not responding to some or all requests.")
+    assert "systemctl status pveproxy pvedaemon" in problem
+    assert "stuck" not in problem
+
+
+@pytest.mark.parametrize("path", LISTS)
+def test_one_refusal_is_no_problem(ask, path):
+    pools = set_response("/nodes/pve3/disks/zfs", [])  # or the replay would copy the other error
+    assert ask(pools, *refuse(path)).data["attention"] == []
+
+
+def test_refusals_during_a_shutdown_are_not_critical(ask):
+    shutdown = add_finished_task("stopall", "", 1, node="pve3")
+    (problem,) = ask(*refuse(*LISTS), shutdown).data["attention"]
+    assert problem.startswith("NOTICE: Node pve3 is shutting down or rebooting.")
+
+
+@pytest.mark.parametrize("loss", [PVE3_OFFLINE, *refuse("status", reason="No route to host")])
+def test_a_lost_node_keeps_its_one_finding(ask, loss):
+    problems = ask(loss, *refuse(*LISTS, reason="No route to host")).data["attention"]
+    assert problems == ask(loss).data["attention"]
+    assert sum("Node pve3 is" in problem for problem in problems) == 1
