@@ -43,6 +43,8 @@ HELPER_PROGRAMS = ("kvm", "zstd")  # the exit status does not name these when th
 ERROR_WITH_CONTEXT = re.compile(r"^hookscript error|powerdown failed")
 # Example: lxc_setup: 3948 Failed to run autodev hooks
 LXC_ERROR = re.compile(r"\w+: \d+ ")
+# From lxc-usernsexec. Example: lxc 20250411210520.746 ERROR    utils - ...
+LXC_MARKED_ERROR = re.compile(r"lxc [\d.]+ ERROR ")
 # LXC logs the cause first, and then a line for each caller that gives up. These add nothing.
 LXC_CALLER_ERROR = re.compile(r"Failed to (setup|spawn|initialize) container|in another process")
 # LXC also logs this for optional mounts. If the mount is required, the caller repeats the error.
@@ -61,7 +63,8 @@ MAX_QUOTED_LINES = 3
 UNIQUE_ID = (
     r"(?<![a-z\d])(0x|[\da-f]{4}/)?[\da-f]{8,}(-[\da-f]+)*(?![a-z\d])"  # hash, chunk path or UUID
     r"|\d{4}[-_]\d\d[-_]\d\d[-T ][\d_:.]+"  # a time, as in the name of a backup
-    r"|(tmp|pid |/dev/(rbd|loop|dm-))\d+"
+    r"|lxc \d{14}\.\d+"  # a time in LXC's log
+    r"|(tmp|pid |new[ug]idmap |/dev/(rbd|loop|dm-))\d+"
     r"|\[IP: [^]]+\]"  # apt names the mirror that it reached
 )
 
@@ -168,7 +171,7 @@ def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:
         prefix = message.partition(": ")[0]  # "mount" in "mount: unknown filesystem type"
         if prefix in programs:
             program_message = message
-        elif level in ("ERROR", "E"):
+        elif level in ("ERROR", "E") or LXC_MARKED_ERROR.match(message):
             first_error = first_error or message
         elif level == "WARN" or (level == "INFO" and " " in prefix):
             continue  # an INFO line only reports progress, unless it is a program's output

@@ -5,6 +5,8 @@ The logs are synthetic. They follow the formats of LXC, Proxmox and apt in publi
 
 import pytest
 
+from src.cluster.tasks.failure_reasons import normalize_error, parse_failure_reason
+from tests.support.events import add_task_at
 from tests.support.mcp_client import Patch
 from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import Override, set_response
@@ -273,3 +275,37 @@ def test_a_failed_apt_update_quotes_the_http_401_error(
     failure = add_failed_task("aptupdate", "", status, APT_DOWNLOADS + summary)
     result, _ = run_scenario(infrastructure_scenario("", failure), monkeypatch)
     assert format_quotation(expected) in result.text
+
+
+# LXC's output in https://github.com/Telmate/terraform-provider-proxmox/issues/1286
+ID_MAP_LOG = [
+    (
+        "lxc 20250411210520.746 ERROR    idmap_utils - ../src/lxc/idmap_utils.c:lxc_map_ids:245 - "
+        'newuidmap failed to write mapping "newuidmap: uid range [0-65536) -> [100000-165536) not '
+        'allowed": newuidmap 39984 0 100000 65536'
+    ),
+    "Failed to write id mapping for child process",
+    (
+        "lxc 20250411210520.746 ERROR    utils - ../src/lxc/utils.c:lxc_switch_uid_gid:1545 - "
+        "Invalid argument - Failed to switch to gid 0"
+    ),
+]
+ID_MAP_STATUS = (  # without tar's options
+    "command 'lxc-usernsexec -m u:0:100000:65536 -m g:0:100000:65536 -- tar' failed: exit code 1"
+)
+ID_MAP_CAUSE = "uid range [0-65536) -> [100000-165536) not allowed"
+
+
+def test_a_failed_creation_quotes_the_first_error_of_lxc(ask):
+    status = f"unable to create CT 250 - {ID_MAP_STATUS}"
+    log = [*ID_MAP_LOG, f"TASK ERROR: {status}"]
+    text = ask(add_task_at(0, "vzcreate", 250, status=status, log=log)).text
+    assert ID_MAP_CAUSE in text
+    assert "gid 0" not in text
+
+
+def test_backups_with_the_same_error_of_lxc_have_one_cause():
+    first = parse_failure_reason(ID_MAP_STATUS, [f"INFO: {line}" for line in ID_MAP_LOG])
+    second = first.replace("20.746", "31.002").replace("39984", "40121")
+    assert ID_MAP_CAUSE in first
+    assert normalize_error(first, 200) == normalize_error(second, 201)
