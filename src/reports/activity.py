@@ -26,7 +26,7 @@ def _explain_successful_tasks(selection: Selection) -> list[str]:
     machines_by_task = {
         task: machine
         for machine in selection.shown
-        for task in find_tasks_to_explain(selection.history, machine)
+        for task in find_tasks_to_explain(selection.history, machine, period)
         if not period or task.overlaps(period.start, period.end)
     }
     return list(explain_tasks(selection.reader, machines_by_task))

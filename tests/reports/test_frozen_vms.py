@@ -91,6 +91,7 @@ def test_other_signs_do_not_end_the_warning(ask, state):
     [
         (5 * MINUTE, [HOUR], "18:58 (5 min ago)"),
         (HOUR, [DAY, 5 * MINUTE], "18:58 (5 min ago)"),
+        (HOUR, [5 * MINUTE, DAY], "18:58 (5 min ago)"),
         (90 * DAY, [91 * DAY], "2026-09-18 19:03 (90 days ago)"),
     ],
 )

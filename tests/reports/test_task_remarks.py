@@ -1,9 +1,11 @@
 """Test what the answers take from the logs of starts, shutdowns and backups."""
 
+import re
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import add_task_at
+from tests.support.events import add_task_at, forget_tasks_before
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.scenarios import NOW
 from tests.support.tasks import HOUR, add_backup_task, add_task
@@ -104,12 +106,50 @@ def test_later_shutdowns_that_are_shorter_or_failed_hide_no_kill(ask, status, se
     assert (KILL_GAP in answer.text) is (status == "OK")
 
 
-def test_a_lost_log_of_a_shutdown_is_not_checked_and_hides_no_other_kill(ask):
-    def delay_logs(recorded):
-        for path, response in recorded["before"].items():
-            if ":qmshutdown:100:" in path:
-                response["seconds"] = 20
+def test_one_vms_long_shutdowns_do_not_hide_the_kill_of_another(ask):
+    slow = (add_task_at(n * 300, "qmshutdown", 112, seconds=200) for n in range(11))
+    answer = ask(add_shutdown(), *slow, since="3h")
+    assert len(list_kills(answer)) == 1
+    assert "only 10 logs were read, which leaves out 2 shutdowns" in answer.text
 
+
+def test_the_kills_do_not_replace_the_notes_of_the_timeline(ask):
+    forgotten = forget_tasks_before(-600)
+    clean = ask(forgotten, add_shutdown(log=["TASK OK"]), since="3h").data
+    notes = clean["done"][len(clean["timeline"]) :]
+    answer = ask(forgotten, add_shutdown(), since="3h")
+    (kill,) = list_kills(answer)
+    assert notes
+    assert answer.data["done"][-len(notes) - 1 :] == [kill, *notes]
+
+
+@pytest.mark.parametrize(
+    ("period", "times"),
+    [({}, []), ({"since": "3h"}, ["18:00"]), ({"since": "18:05"}, ["18:10"])],
+)
+def test_a_lookup_also_reads_the_longest_shutdown_of_its_period(ask, period, times):
+    shutdowns = add_shutdown(), add_shutdown(600, 90), add_shutdown(1200, 5, log=["TASK OK"])
+    text = ask(*shutdowns, tool="list_machines", name="100", **period).text
+    assert re.findall(r"was killed during its shutdown at (\d+:\d+)", text) == times
+
+
+def test_a_lookup_names_a_kill_in_the_last_and_longest_shutdown_once(ask):
+    text = ask(add_shutdown(), tool="list_machines", name="100", since="3h").text
+    assert text.count("was killed") == 1
+
+
+def delay_logs(recorded):
+    for path, response in recorded["before"].items():
+        if ":qmshutdown:100:" in path:
+            response["seconds"] = 20
+
+
+def test_the_lookup_of_a_vm_with_many_slow_shutdowns_raises_no_doubt(ask):
+    slow = (add_shutdown(n * 300, 90, log=["TASK OK"]) for n in range(12))
+    assert "kill" not in ask(*slow, delay_logs, tool="list_machines", name="100", since="3h").text
+
+
+def test_a_lost_log_of_a_shutdown_is_not_checked_and_hides_no_other_kill(ask):
     answer = ask(add_shutdown(), delay_logs, add_shutdown(at=600), since="3h")
     assert len(list_kills(answer)) == 1
     assert any(f"{KILL_GAP} on pve1" in line for line in list_section(answer, "Not checked"))

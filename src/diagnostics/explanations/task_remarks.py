@@ -1,6 +1,6 @@
 """What the log of a successful start or shutdown says that its exit status does not."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from ...cluster.history.lifetimes import START_TYPES, get_lifetime, may_be_former_machine
 from ...cluster.tasks.failure_reasons import parse_failure_reason
@@ -8,7 +8,7 @@ from ...cluster.tasks.logs import build_log_endpoint
 from ...cluster.tasks.task import Task, parse_log_lines
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
-from ...text.formatting import join_truncated, pluralize
+from ...text.formatting import group_by, join_truncated, pluralize
 from ...text.period import Span
 from ...text.sanitize import quote
 from ...transport.endpoint import NO_GAP, Endpoint
@@ -24,10 +24,17 @@ MAX_SHUTDOWN_LOGS = 10
 KILL_GAP_LABEL = "whether some shutdowns killed their VMs"
 
 
-def find_tasks_to_explain(history: TaskHistory, machine: Machine) -> Iterator[Task]:
-    """Yield a VM's last shutdown if it succeeded, and a machine's last start if it warned."""
+def find_tasks_to_explain(
+    history: TaskHistory, machine: Machine, period: Span | None
+) -> Iterator[Task]:
+    """Yield a VM's last shutdown if it succeeded, and a machine's last start if it warned.
+
+    A period adds the VM's longest successful shutdown in it, which can also be the last.
+    """
     tasks = _list_own_tasks(history, machine)
     shutdowns = [task for task in tasks if task.type == "qmshutdown"]
+    if period:
+        yield from _rank_shutdowns(shutdowns, period)[:1]
     if shutdowns and shutdowns[-1].succeeded:
         yield shutdowns[-1]
     starts = [
@@ -69,7 +76,7 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
         nodes = join_truncated(sorted({task.node for task in unread}))
         reader.gaps.add(
             KILL_GAP_LABEL,
-            f"only the logs of the {MAX_SHUTDOWN_LOGS} longest were read, which leaves out "
+            f"only {MAX_SHUTDOWN_LOGS} logs were read, which leaves out "
             f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; look "
             f'for "terminating now" in the shutdown logs in the Task History of {nodes}',
         )
@@ -84,14 +91,27 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
 
 
 def _list_long_shutdowns(history: TaskHistory, period: Span) -> list[Task]:
-    """Return the successful shutdowns that lasted long enough for a kill, longest first."""
-    durations = {
-        task: task.end_time - task.start_time
-        for task in history.list_tasks_active_since(period.start, ("qmshutdown",))
-        if task.succeeded and task.overlaps(*period)
-    }
-    shutdowns = [task for task in durations if durations[task] >= MIN_SECONDS_BEFORE_KILL]
-    return sorted(shutdowns, key=lambda task: (durations[task], task.start_time), reverse=True)
+    """Return the successful shutdowns that lasted long enough for a kill, longest first.
+
+    Each VM's longest comes before all others, so that one slow VM cannot use up the logs.
+    """
+    tasks = history.list_tasks_active_since(period.start, ("qmshutdown",))
+    shutdowns = [
+        task
+        for task in _rank_shutdowns(tasks, period)
+        if task.end_time - task.start_time >= MIN_SECONDS_BEFORE_KILL
+    ]
+    longest = [group[0] for group in group_by(shutdowns, lambda task: task.vm_id).values()]
+    return list(dict.fromkeys([*longest, *shutdowns]))
+
+
+def _rank_shutdowns(shutdowns: Iterable[Task], period: Span) -> list[Task]:
+    """Return the successful shutdowns in a period, longest first, and then newest first."""
+    return sorted(
+        (task for task in shutdowns if task.succeeded and task.overlaps(*period)),
+        key=lambda task: (task.end_time - task.start_time, task.start_time),
+        reverse=True,
+    )
 
 
 def _format_vm(history: TaskHistory, machines: list[Machine], task: Task) -> str:
