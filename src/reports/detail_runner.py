@@ -43,6 +43,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_backup_details,
     fetch_retention_details,
     machine_details.fetch_node_load,
+    machine_details.fetch_file_cache_note,
     machine_details.fetch_guest_details,
     fetch_mount_point_details,
     machine_details.fetch_config_details,

@@ -47,12 +47,18 @@ def fetch_stop_details(selection: Selection) -> Details:
         for stop in stops
         if stop.cause is StopCause.UNKNOWN and stop.machine.lock != "suspended"
     )
-    if unexplained and (selection.filters.selects_stopped_machines or selection.filters.name):
+    wants_cause = selection.filters.selects_stopped_machines or selection.filters.name
+    if unexplained and wants_cause and not _probe_tasks_hidden(history):
         details.notes.append(
             f"No task shows who stopped {unexplained}. Nodes keep only recent tasks, and a machine "
             "that never ran has none."
         )
     return details
+
+
+def _probe_tasks_hidden(history: TaskHistory) -> bool:
+    """Without Sys.Audit, a token still sees its own tasks, so the history need not be empty."""
+    return history.is_hidden or history.reader.probe_lacks_privilege("/", "Sys.Audit")
 
 
 def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:

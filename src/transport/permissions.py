@@ -64,8 +64,8 @@ def build_missing_privilege_error(path: str, privilege: str, settings: Settings)
     advice = f"To grant it, run as root on a node: {'; '.join(commands)}"
     if privilege == "VM.GuestAgent.Audit":  # the token may see the machine only through a pool
         advice = (
-            "Grant the PVEAuditor role to the token and its user on the same path as their other "
-            "roles: /vms, or the machine's /pool/NAME."
+            "Unless that is intended, grant the PVEAuditor role to the token and its user on the "
+            "same path as their other roles: /vms, or the machine's /pool/NAME."
         )
     message = f"The token {settings.token_id} lacks the privilege {privilege}"
     return ProxmoxError(message, advice, 403, privilege=privilege)

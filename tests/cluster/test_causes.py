@@ -146,8 +146,9 @@ def add_shared_storage(storage: str) -> Override:
 
 def build_slow_vm_scenario(title: str, *overrides: Override) -> Scenario:
     """Return a scenario that lists VM 100 while the VM waits for I/O 40% of the time."""
+    storage = set_row("/nodes/pve1/storage", "storage", "fast", type="lvmthin", active=1)
     return healthy_scenario(
-        title, "list_machines", set_pressure_stall(io=40), *overrides, name="web"
+        title, "list_machines", storage, set_pressure_stall(io=40), *overrides, name="web"
     )
 
 

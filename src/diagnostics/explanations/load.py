@@ -187,7 +187,10 @@ def _explain_machine_usage(
 def _explain_disk_load(
     reader: ClusterReader, machines: list[Machine], waiting: Machine
 ) -> list[str]:
-    """Name the storages that the `waiting` machine uses, and the busiest machines using them."""
+    """Name the storages that the `waiting` machine uses, and the busiest machines using them.
+
+    A bind mount can be on any of the node's disks, so it adds the node's other busy machines.
+    """
     config = fetch_config(reader, waiting)
     if not config or not (storages := config.storages):
         return ["The storage of the disks is unknown."]
@@ -202,6 +205,12 @@ def _explain_disk_load(
     tasks = [f"{machine.task.type} of {machine.short}" for machine in neighbours if machine.task]
     if tasks:
         sentences.append(f"Tasks running on the same {noun}: {join_truncated(tasks)}.")
+    if config.bind_mounts:
+        sentences.append("The wait may also be for a bind mount.")
+        covered_ids = {machine.vm_id for machine in (waiting, *neighbours)}
+        others = [m for m in machines if m.node == waiting.node and m.vm_id not in covered_ids]
+        if top_consumers := _explain_top_consumers(reader, others, NodeResource.DISK, rates):
+            sentences.append(f"Other busy machines on {waiting.node}: {top_consumers}.")
     return sentences
 
 

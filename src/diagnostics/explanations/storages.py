@@ -88,6 +88,11 @@ def fetch_storage_problems(
         for node, row in reader.fetch_node_rows(NODE_STORAGE, {node for node, _ in unlisted}):
             if not parse_bool(row.get("enabled", 1)):
                 problems[node, row["storage"]] = "not enabled on this node"
+        for node, name in unlisted:
+            rows = reader.fetch(NODE_STORAGE, node)
+            if isinstance(rows, list) and all(row["storage"] != name for row in rows):
+                # NoAccess on one storage also removes it from the list.
+                problems[node, name] = "removed, or hidden from the token"
     return problems
 
 
