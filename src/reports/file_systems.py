@@ -3,6 +3,10 @@
 A guest agent does not list every file system: on Linux, it omits ZFS. Its list also does not show
 unused space, so an omitted file system, a spare disk and a partition that was not extended all look
 the same. Of a container, the API reports only the root disk.
+
+The advice on room to grow gives the sizes of the file systems and disks, and replaces the note on
+coverage. It skips `/boot`, `/boot/efi` and `/efi`. It also skips a file system that has 80 to 100%
+of any virtual disk's size, which probably fills that disk already.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,9 @@
 
 A restore over a VM removes its disks first, and a failure does not bring them back. The failed
 restore of a container removes the container, or leaves it intact.
+
+A VM is reported only as long as its configuration is bare. A pending change counts only once
+it applies, and a passed-through disk with `shared=1` does not count.
 """
 
 from collections.abc import Iterable

@@ -3,6 +3,9 @@
 QEMU polls a guest's balloon driver every 2 s, and even an idle or overloaded kernel replies. The
 report is therefore a heartbeat. A lack of I/O alone is no evidence, because idle guests have none
 either. Nor is an old report alone, because its time is by the node's clock, which may be behind.
+
+RRD data is read only for the VMs without a recent report or disk request, two at a time and for 3 s
+in total. If some of it cannot be read, "Not checked" says so.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,13 @@
 """Which guests have a physical disk of their node, or a partition of it.
 
 A guest has a disk if its configuration has a device path or an ID that fits only that disk. It may
-have the disk if the name fits other disks too, or if it fits none and is a USB ID, a UUID, a label
-or a local bus path.
+have the disk if the name fits other disks too, or if it fits none and is a `usb-` ID, a UUID, a
+label or a local bus path under `/dev/disk/`. A `usb-` ID is never taken for an NVMe device. The
+bays of a USB enclosure can have one serial number: a guest with a path for every bay has them all.
+
+No guest "may have" a disk that is traced to another guest. `rules/disks` also drops that guess for
+a disk that the node has mounted whole, or uses for ZFS, an LVM storage, its boot volume group or
+Ceph.
 """
 
 import re

@@ -1,4 +1,9 @@
-"""Detects that a VM's disk I/O and outgoing traffic have ceased, which its averages would hide."""
+"""Detects that a VM's disk I/O and outgoing traffic have ceased, which its averages would hide.
+
+The silence must have more rows than all of the period's silences before the VM's last activity.
+After a gap in the data, it counts from the end of that gap. Time in which the VM was off does not
+count. Coarse rows can drop a short boot, which leaves no activity before the silence.
+"""
 
 from ...models import Silence
 from ...text.period import Span

@@ -39,14 +39,13 @@ def fill(name, used_at, step=STEPS[0]):
 @pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
 def test_weekly_backups_to_local_fill_the_root_disk_in_steps(monkeypatch, step, tool):
     state = *fill("local", grow_weekly, step), set_root_disk(79, 94)
-    assert list_space_problems(replay_host(monkeypatch, *state, tool=tool)) == [
-        (
-            'WARNING: Storage "local" on pve is 84% full and will be full in about 1 day at its recent '
-            f"rate. It shares its file system with the root disk. {WEEKLY_STEPS} When its space runs "
-            f"out, backups to it will fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
-            "to see what uses the space."
-        )
-    ]
+    (problem,) = list_space_problems(replay_host(monkeypatch, *state, tool=tool))
+    assert problem == (
+        'WARNING: Storage "local" on pve is 84% full and will be full in about 1 day at its recent '
+        f"rate. It shares its file system with the root disk. {WEEKLY_STEPS} When its space runs "
+        f"out, backups to it will fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
+        "to see what uses the space."
+    )
 
 
 def test_nightly_growth_gets_no_rate(monkeypatch):
