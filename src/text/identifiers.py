@@ -26,11 +26,13 @@ def parse_node_name(value: object) -> str:
 
 
 def parse_text_argument(parameter: str, value: object) -> str | None:
-    """Accept a string or None, and take an integer as text. Raises ProxmoxError otherwise.
+    """Return a string or an integer as text, and None for a false value.
 
-    The text of other types can mislead: timedelta(hours=3) would be the clock time 3:00:00.
+    Raises ProxmoxError for other types: as text, timedelta(hours=3) would be the time 3:00:00.
     """
-    if value is None or isinstance(value, str):
+    if not value:  # as in status=only_running and "running"
+        return None
+    if isinstance(value, str):
         return value
     if isinstance(value, int) and not isinstance(value, bool):
         return str(value)

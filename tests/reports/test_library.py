@@ -201,3 +201,11 @@ def test_other_types_in_a_filter_or_period_are_refused(proxmox, argument):
 def test_the_overview_refuses_a_timedelta_with_an_example(proxmox):
     with pytest.raises(ProxmoxError, match=r'since must be a string, not timedelta.*"3h"'):
         ProxmoxClient().get_overview(since=timedelta(hours=3))
+
+
+@pytest.mark.parametrize("value", [False, 0, []])
+def test_a_false_value_is_no_filter_or_period(monkeypatch, value):
+    ChangingCluster(healthy_recording()).start(monkeypatch)
+    client = ProxmoxClient()
+    result = client.get_all_machines(status=value, name=value, since=value, until=value)
+    assert (result.total, result.period) == (client.get_all_machines().total, None)

@@ -68,10 +68,7 @@ def probe_unresponsive(reader: ClusterReader, node: str) -> bool:
 
 
 def probe_daemon_refusing(reader: ClusterReader, node: str) -> bool:
-    """Whether pveproxy could not connect to pvedaemon for either list (595 Connection refused).
-
-    A single refusal can come from a restart of pvedaemon.
-    """
+    """Whether pveproxy failed to reach pvedaemon for both lists (595 Connection refused)."""
     if _probe_pool_list_unsent(reader, node):
         return False
     errors = (reader.fetch_error(endpoint, node) for endpoint in (ZFS_POOLS, CONTAINER_LIST))

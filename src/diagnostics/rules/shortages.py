@@ -23,6 +23,7 @@ from ...cluster.storage.shared_space import (
     build_root_disk,
     fetch_pool_members,
     fetch_sharers,
+    fetch_zfs_pool_name,
     group_by_file_system,
     is_on_root_disk,
     list_possible_sharers,
@@ -112,12 +113,14 @@ def _find_root_disk(
         return []
     if any(is_on_root_disk(storage, node, storages) for storage in group):
         return [root_disk]
+    pools = {fetch_zfs_pool_name(reader, s, group) for s in group if s.type == "zfspool"}
+    if pools and fetch_zfs_pool_name(reader, root_disk, group) in pools:
+        return [root_disk]
     # Equal free space is weaker evidence: any two full disks have it. Without a ZFS storage, the
-    # next step would also become du -x, which skips the other datasets of the root's pool.
-    has_zfs_storage = any(storage.type == "zfspool" for storage in group)
-    is_imminent = forecast.storage.full_in_days == 0
+    # next step also becomes du -x, which skips the other datasets of the root's pool.
     has_same_free_space = any(shares_root_disk(storage, node, storages) for storage in group)
-    return [root_disk] if has_same_free_space and (has_zfs_storage or is_imminent) else []
+    is_imminent = forecast.storage.full_in_days == 0
+    return [root_disk] if has_same_free_space and is_imminent else []
 
 
 def _fetch_groups_sharing_space(

@@ -72,8 +72,9 @@ def test_a_lone_dataset_of_the_root_pool_keeps_its_own_next_step(monkeypatch):
     assert "Run du in the storage's directory" in problem
 
 
-def test_a_filling_root_pool_names_the_root_disk(monkeypatch):
-    state = *fill_rpool(STEPS[0], grow_nightly(10, 400), free=100), set_root_disk(3, 103)
+@pytest.mark.parametrize("root_usage", [3, 2.7], ids=["idle", "measured before a write"])
+def test_a_filling_root_pool_names_the_root_disk(monkeypatch, root_usage):
+    state = *fill_rpool(STEPS[0], grow_nightly(10, 400), free=100), set_root_disk(root_usage, 103)
     (problem,) = list_space_problems(replay_pools(monkeypatch, *state, name="101"))
     assert ROOT_EFFECT in problem
     assert "zfs list -o space" in problem
