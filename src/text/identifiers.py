@@ -26,14 +26,14 @@ def parse_node_name(value: object) -> str:
 
 
 def parse_text_argument(parameter: str, value: object) -> str | None:
-    """Return a string or an integer as text, and None for a false value.
+    """Accept a string or None. Take a false value as "", and any other integer as text.
 
     Raises ProxmoxError for other types: as text, timedelta(hours=3) would be the time 3:00:00.
     """
-    if not value:  # as in status=only_running and "running"
-        return None
-    if isinstance(value, str):
+    if value is None or isinstance(value, str):
         return value
+    if not value:  # as in status=only_running and "running"
+        return ""
     if isinstance(value, int) and not isinstance(value, bool):
         return str(value)
     raise ProxmoxError(

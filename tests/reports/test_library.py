@@ -203,9 +203,10 @@ def test_the_overview_refuses_a_timedelta_with_an_example(proxmox):
         ProxmoxClient().get_overview(since=timedelta(hours=3))
 
 
-@pytest.mark.parametrize("value", [False, 0, []])
-def test_a_false_value_is_no_filter_or_period(monkeypatch, value):
+@pytest.mark.parametrize("value", ["", False, 0, []])
+def test_a_false_value_is_no_filter_or_period_but_matches_no_node(monkeypatch, value):
     ChangingCluster(healthy_recording()).start(monkeypatch)
     client = ProxmoxClient()
     result = client.get_all_machines(status=value, name=value, since=value, until=value)
     assert (result.total, result.period) == (client.get_all_machines().total, None)
+    assert client.get_all_machines(node=value).machines == []
