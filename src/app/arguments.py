@@ -185,7 +185,7 @@ class StrictServer(MCPServer[Any]):
         if unknown:  # only a lenient tool gets here with unknown arguments
             names = sanitize(", ".join(unknown), 60)
             note = f"Ignored arguments: {names}. This list always covers all nodes."
-            if "since" in known and unknown != ["node"]:
+            if "since" in known and "since" not in parsed and unknown != ["node"]:
                 note += ' For a past period, use since (such as "3h") and optionally until.'
             result.content[0].text += f"\n\n{note}"
             result.structured_content["notes"].append(note)

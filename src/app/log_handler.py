@@ -26,7 +26,7 @@ class NonBlockingHandler(QueueHandler):
         super().__init__(Queue(MAX_WAITING_LINES))
         self.setFormatter(FORMATTER)
         # A blocked StreamHandler would hold its lock, for which logging waits at exit.
-        Thread(target=self._write_lines, args=[_open_stderr()], daemon=True).start()
+        Thread(target=self._process_queue, args=[_open_stderr()], daemon=True).start()
 
     def enqueue(self, record: logging.LogRecord) -> None:
         with suppress(Full):  # logging would report it on the blocked stderr
@@ -40,11 +40,12 @@ class NonBlockingHandler(QueueHandler):
     def _is_idle(self) -> bool:
         return not self.queue.unfinished_tasks
 
-    def _write_lines(self, stream: TextIO) -> None:
+    def _process_queue(self, stream: TextIO) -> None:
         while True:
             record = self.queue.get()
-            with suppress(OSError, ValueError):  # stderr is closed, so nobody can be told
-                print(record.getMessage(), file=stream, flush=True)
+            with suppress(OSError, ValueError):  # the error could only be reported on this stream
+                stream.write(f"{record.getMessage()}\n")
+                stream.flush()
             self.queue.task_done()
 
 

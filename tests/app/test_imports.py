@@ -4,10 +4,12 @@ import os
 import re
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import redirect_stderr, suppress
+from unittest.mock import AsyncMock
 
 import pytest
 
+from src.server import log as logger
 from src.server import mcp
 from tests.support.process import ROOT, Server
 
@@ -66,6 +68,15 @@ def test_a_full_log_pipe_blocks_neither_a_call_nor_the_exit(configured, sample_c
     for end in (read_end, write_end):
         os.close(end)
     assert result["structuredContent"]["changed"]
+
+
+def test_a_process_without_stderr_gets_no_log_handler(monkeypatch):
+    monkeypatch.setattr(logger, "propagate", False)  # hides pytest's handlers
+    monkeypatch.setattr(logger, "handlers", [])
+    monkeypatch.setattr(mcp, "run_stdio_async", AsyncMock())
+    with redirect_stderr(None):
+        mcp.run()
+    assert logger.handlers == []
 
 
 def test_a_program_keeps_its_logging_and_signal_handlers(configured, sample_cluster):

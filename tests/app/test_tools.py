@@ -106,6 +106,7 @@ def test_only_the_overview_names_since_for_an_ignored_argument(ask):
     overview = ask(hours=3)
     for text in (overview.text, overview.data["notes"][-1]):
         assert 'For a past period, use since (such as "3h")' in text
+    assert ask(since="3h", details=True).text.endswith("This list always covers all nodes.")
     assert ask(tool="list_storage", hours=3).text.endswith("This list always covers all nodes.")
 
 

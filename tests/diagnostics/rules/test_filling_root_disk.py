@@ -84,3 +84,20 @@ def test_old_figures_of_the_root_disk_do_not_undo_a_cleanup(monkeypatch):
     state = *fill("local", grow_weekly), set_root_disk(94, 94)
     (problem,) = list_section(replay_host(monkeypatch, *state, tool="list_storage"), "Problems")
     assert ROOT_EFFECT in problem
+
+
+def test_a_lone_dataset_that_is_full_within_a_day_names_the_root_disk(monkeypatch):
+    state = fill("local", lambda age: max(79 - 20 * age / DAY, 1))
+    (problem,) = list_space_problems(replay_host(monkeypatch, *state, set_root_disk(3, 18)))
+    assert "within a day" in problem
+    assert ROOT_EFFECT in problem
+
+
+def test_daily_growth_that_fills_a_storage_first_names_no_weekly_steps(monkeypatch):
+    def used_at(age):
+        steps = (age + 3 * DAY) // (7 * DAY)
+        return 91 - 20 * steps - 2 * min(age / DAY, 3.5)
+
+    (problem,) = list_space_problems(replay_host(monkeypatch, *fill("local", used_at)))
+    assert "full in about 1 day" in problem
+    assert "steps" not in problem

@@ -37,3 +37,8 @@ def test_a_lost_node_keeps_its_one_finding(ask, loss):
     problems = ask(loss, *refuse(*LISTS, reason="No route to host")).data["attention"]
     assert problems == ask(loss).data["attention"]
     assert sum("Node pve3 is" in problem for problem in problems) == 1
+
+
+def test_a_daemon_that_returns_errors_is_not_unresponsive(ask):
+    errors = (set_response(f"/nodes/pve3/{path}", None, 500, "got timeout") for path in LISTS)
+    assert ask(*errors).data["attention"] == []
