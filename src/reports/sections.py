@@ -18,7 +18,7 @@ from ..transport.endpoints import PERMISSIONS
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import UTC_NAMES
 
-MAX_FINDING_CHARS = 2_000
+MAX_FINDING_CHARS = 3_000  # a finding about space can name over 30 machines
 NUMBER = re.compile(r"\d+")
 
 PROBLEMS = "Problems"

@@ -19,6 +19,11 @@ def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
     return separator.join(names[:MAX_NAMES]) + rest
 
 
+def join_with_and(names: Sequence[str]) -> str:
+    """Example: "a, b and c"."""
+    return join_present(", ".join(names[:-1]), *names[-1:], separator=" and ")
+
+
 def join_present(*parts: object, separator: str = ", ") -> str:
     """Join the arguments that are non-empty strings, and skip all others, such as None or False."""
     return separator.join([part for part in parts if part and isinstance(part, str)])

@@ -28,6 +28,7 @@ StorageConfig = TypedDict(
         "base": str,  # for LVM on iSCSI: the LUN's volume ID
         "thinpool": str,  # for LVM-thin
         "pool": str,  # for ZFS, such as rpool/data, and for Ceph RBD
+        "sparse": Flag,  # for ZFS: new VM disks reserve no space
         "data-pool": str,  # for Ceph RBD with erasure coding
         "fs-name": str,  # for CephFS
         "monhost": str,  # for an external Ceph

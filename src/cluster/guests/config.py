@@ -41,9 +41,10 @@ class DeviceKind(Enum):
     DEVICE_FILE = "device"
 
 
+DRIVE_BUSES = ("scsi", "virtio", "sata", "ide")  # only their drives have the option `discard`
 # Both tables are keyed by the name of a configuration option without its number.
 VOLUME_KINDS = {
-    **dict.fromkeys(("scsi", "virtio", "sata", "ide", "efidisk", "tpmstate"), VolumeKind.DISK),
+    **dict.fromkeys((*DRIVE_BUSES, "efidisk", "tpmstate"), VolumeKind.DISK),
     **dict.fromkeys(("rootfs", "mp"), VolumeKind.DISK),
     "unused": VolumeKind.UNUSED,
     "vmstate": VolumeKind.SAVED_MEMORY,
@@ -84,6 +85,7 @@ class Volume(NamedTuple):
     kind: VolumeKind
     size: int | None  # as configured, in bytes
     replicate: bool = True  # False if replication jobs skip the volume
+    lacks_discard: bool = False  # a VM's drive that does not pass trims on to the storage
 
 
 class Device(NamedTuple):
@@ -293,6 +295,7 @@ def _parse_volume(resource: _Resource) -> Volume:
         kind=_parse_volume_kind(resource),
         size=_parse_volume_size(resource.properties),
         replicate=resource.properties.get("replicate") not in ("0", "no", "off", "false"),
+        lacks_discard=resource.prefix in DRIVE_BUSES and resource.properties.get("discard") != "on",
     )
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from typing import NamedTuple, TypedDict
 
-from ...models import share
+from ...models import Storage, share
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
@@ -88,3 +88,14 @@ def fetch_untraced_thin_storages(reader: ClusterReader, node: str) -> list[tuple
         return []
     storages = fetch_node_storages(reader, [])
     return list_node_storages(s for s in storages if s.type == "lvmthin" and s.nodes == [node])
+
+
+def probe_thin_pool_may_have_problem(reader: ClusterReader, storage: Storage) -> bool:
+    """Whether a thin storage's pool has a problem, or a failed request leaves that open."""
+    node = storage.nodes[0]
+    affected = []
+    for pool in fetch_thin_pools(reader, [node]):
+        if pool.has_problem:
+            affected += fetch_storages_on_thin_pool(reader, pool)
+            affected += fetch_untraced_thin_storages(reader, node)
+    return (node, storage.storage) in affected or bool(reader.fetch_error(THIN_POOLS, node))

@@ -55,12 +55,14 @@ from ...text.formatting import (
     format_bytes,
     format_percent,
     join_truncated,
+    join_with_and,
 )
 from ...text.names import format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
+from ..explanations.discard import explain_missing_discard
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ..explanations.storages import format_days_left, format_usage_trend
 from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
@@ -307,9 +309,8 @@ def _describe_usage(group: list[Storage]) -> str:
         text += f" and will be {format_days_left(first.full_in_days)}"
     elif trend := format_usage_trend(first):
         text += f", and its {trend}"
-    other_names = ", ".join(
-        f"storage {quote(storage.storage)}" if storage.type else "the root disk"
-        for storage in others
+    other_names = join_with_and(
+        [f"storage {quote(other.storage)}" if other.type else "the root disk" for other in others]
     )
     space = "file system" if _is_one_file_system(group) else "free space"
     return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
@@ -371,7 +372,7 @@ def _describe_peak(peak: BackupPeak) -> str:
 
 
 def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
-    """Name the largest guest disks on a full file system."""
+    """Name the largest guest disks on a full file system, and the VMs without discard."""
     names = {storage.storage for storage in group if holds_guest_disks(storage)}
     if not names:
         return [] if "backup" in group[0].content else [NO_GUEST_DISKS]
@@ -382,7 +383,10 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
         for machine in context.fetch_all_machines()
         if machine.node in group[0].nodes and machine.status != "unknown"
     ]
-    return _explain_largest_disks(context.reader, machines, names)
+    return [
+        *_explain_largest_disks(context.reader, machines, names),
+        *explain_missing_discard(context.reader, machines, group),
+    ]
 
 
 def _explain_largest_disks(

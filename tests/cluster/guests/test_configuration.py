@@ -44,8 +44,8 @@ def test_storage_volumes_are_distinguished_from_a_passed_through_disk() -> None:
     parsed = parse_recorded_config(700, current="1")
     assert all(disk.name.startswith("local:700/") for disk in parsed.disks)
     assert [disk._replace(name="") for disk in parsed.disks] == [
-        Volume("scsi0", "", "local", VolumeKind.DISK, GIB),
-        Volume("virtio1", "", "local", VolumeKind.DISK, 10486 * 1024),
+        Volume("scsi0", "", "local", VolumeKind.DISK, GIB, lacks_discard=True),
+        Volume("virtio1", "", "local", VolumeKind.DISK, 10486 * 1024, lacks_discard=True),
     ]
     assert parsed.storages == ["local"]
     assert list_device_labels(parsed) == ["disk /dev/loop5"]

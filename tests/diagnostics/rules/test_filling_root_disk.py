@@ -77,6 +77,7 @@ def test_a_filling_root_pool_names_the_root_disk(monkeypatch, root_usage):
     state = *fill_rpool(STEPS[0], grow_nightly(10, 400), free=100), set_root_disk(root_usage, 103)
     (problem,) = list_space_problems(replay_pools(monkeypatch, *state, name="101"))
     assert ROOT_EFFECT in problem
+    assert 'with storage "local" and the root disk.' in problem
     assert "zfs list -o space" in problem
 
 

@@ -352,7 +352,7 @@ def test_a_surge_of_other_data_has_the_figures_of_the_free_space(replay, step):
 def test_a_surge_on_the_default_storage_names_the_root_disk(replay, step):
     root_disk = set_row("/nodes", "node", "pve", disk=170 * GIB, maxdisk=240 * GIB)
     (problem,) = list_space_problems(replay(*fill_rpool(step, two_nights_at, free=70), root_disk))
-    assert 'It shares its free space with storage "local", the root disk.' in problem
+    assert 'It shares its free space with storage "local" and the root disk.' in problem
     assert "the node will be unable to write its configuration" in problem
 
 

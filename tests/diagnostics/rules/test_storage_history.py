@@ -276,7 +276,9 @@ def test_a_file_system_gets_one_warning_from_the_storage_that_has_its_history(re
 
     state = *unmount_usb(TWO_NIGHTS, 40 * HOUR), set_storage("usb", storage="backup"), rename_usb
     (problem,) = list_space_problems(replay(*state))
-    assert 'It shares its file system with storage "backup", the root disk. It grew by' in problem
+    assert (
+        'It shares its file system with storage "backup" and the root disk. It grew by' in problem
+    )
 
 
 HARMLESS_GROWTH = {

@@ -254,7 +254,9 @@ def test_a_full_storage_is_reported_without_the_list_of_pools(list_problems, sta
 
 def test_the_disks_of_a_storage_that_only_shares_the_space_are_not_blamed(list_problems):
     (problem,) = list_problems("full-by-data", lose(POOLS))
-    assert 'It shares its free space with storage "local-zfs", the root disk. When its' in problem
+    assert (
+        'It shares its free space with storage "local-zfs" and the root disk. When its' in problem
+    )
     assert "backups to it will fail" in problem
     assert "Largest disks" not in problem
 
