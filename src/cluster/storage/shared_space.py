@@ -99,6 +99,18 @@ def shares_root_disk(storage: Storage, node: ResourceRow, storages: list[Storage
     return is_in_root_pool or is_on_root_disk(storage, node, storages)
 
 
+def probe_space_holds_root_disk(
+    reader: ClusterReader, group: list[Storage], storages: list[Storage]
+) -> bool:
+    """Whether a group of storages that share a space is on the root file system or its ZFS pool."""
+    node = reader.nodes[group[0].nodes[0]]
+    if any(is_on_root_disk(storage, node, storages) for storage in group):
+        return True
+    root_disk = build_root_disk(node, storages, are_fresh=True)
+    pools = {fetch_zfs_pool_name(reader, s, group) for s in group if s.type == "zfspool"}
+    return bool(pools) and fetch_zfs_pool_name(reader, root_disk, group) in pools
+
+
 def _has_figures(storage: Storage, used: int | None, total: int | None) -> bool:
     """Whether the figures can be those of the storage's file system at another moment.
 

@@ -11,7 +11,11 @@ from typing import NamedTuple
 from ...cluster.backups.backups import BACKUP_JOBS, fetch_backup_jobs, find_due_backups
 from ...cluster.backups.search import fetch_logs_of_last_results
 from ...cluster.guests.machines import fetch_machines
-from ...cluster.storage.shared_space import fetch_storages_in_same_space
+from ...cluster.storage.shared_space import (
+    ROOT_DISK,
+    fetch_storages_in_same_space,
+    probe_space_holds_root_disk,
+)
 from ...cluster.storage.storages import has_run_out, list_node_storages
 from ...cluster.tasks.task_lists import NODE_TASKS, fetch_node_history, parse_tasks
 from ...cluster.tasks.vzdump_log import BackupResult
@@ -24,7 +28,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
-from ..explanations.space import advise_on_space
+from ..explanations.space import advise_on_space, describe_effects
 from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures
 from .base import Finding, Severity, record_errors_as_unchecked
 from .storages import RULES as SPACE_RULES
@@ -63,6 +67,7 @@ class FullTarget(NamedTuple):
     storage: Storage
     space: list[Storage]
     failures: list[SpaceFailure]
+    shares_root_disk: bool
 
 
 def fetch_space_failures(reader: ClusterReader) -> list[SpaceFailure]:
@@ -110,7 +115,8 @@ def fetch_full_targets(
         ]
         if on_storage:
             space = fetch_storages_in_same_space(reader, storage, storages)
-            targets.append(FullTarget(storage, space, on_storage))
+            shares_root_disk = probe_space_holds_root_disk(reader, space, storages)
+            targets.append(FullTarget(storage, space, on_storage, shares_root_disk))
     return targets
 
 
@@ -148,8 +154,14 @@ def _concerns(finding: Finding, target: FullTarget) -> bool:
 def _build_advice_finding(target: FullTarget) -> Finding:
     """Build a finding about the space alone, for `_add_failures` to complete."""
     sentences = []
+    group = list(target.space)
+    if target.shares_root_disk:
+        root_disk = Storage(storage=ROOT_DISK, type="", nodes=target.storage.nodes)
+        group.append(root_disk)
+        sentences.append("The storage shares its space with the root disk.")
+        sentences.append(describe_effects([root_disk]))
     if target.storage.active:  # du would hang on a dead mount
-        sentences.append(advise_on_space(target.space, can_be_trimmed=False))
+        sentences.append(advise_on_space(group, can_be_trimmed=False))
     if len(target.space) > 1:
         names = format_storage_names(storage.storage for storage in target.space)
         sentences.append(f"The free space is shared by {names}, so any of them can fill it.")
@@ -169,7 +181,7 @@ def _add_failures(finding: Finding, targets: list[FullTarget], times: TimeFormat
 
 def _describe_failures(target: FullTarget, times: TimeFormatter) -> str:
     """Use the past tense, because space may have been freed since. Quote the latest error."""
-    storage, _, failures = target
+    storage, failures = target.storage, target.failures
     location = "" if storage.shared else f" on {storage.nodes[0]}"
     names = format_names_or_count(failure.machine for failure in failures)
     when = times.format_when(*(failure.result.end_time for failure in failures))

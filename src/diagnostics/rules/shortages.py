@@ -23,10 +23,9 @@ from ...cluster.storage.shared_space import (
     build_root_disk,
     fetch_pool_members,
     fetch_sharers,
-    fetch_zfs_pool_name,
     group_by_file_system,
-    is_on_root_disk,
     list_possible_sharers,
+    probe_space_holds_root_disk,
     shares_root_disk,
 )
 from ...cluster.storage.storages import has_run_out, holds_guest_disks, list_node_storages
@@ -111,10 +110,7 @@ def _find_root_disk(
     root_disk = build_root_disk(node, storages, are_fresh=True)
     if _overlap([root_disk], storages):
         return []
-    if any(is_on_root_disk(storage, node, storages) for storage in group):
-        return [root_disk]
-    pools = {fetch_zfs_pool_name(reader, s, group) for s in group if s.type == "zfspool"}
-    if pools and fetch_zfs_pool_name(reader, root_disk, group) in pools:
+    if probe_space_holds_root_disk(reader, group, storages):
         return [root_disk]
     # Equal free space is weaker evidence: any two full disks have it. Without a ZFS storage, the
     # next step also becomes du -x, which skips the other datasets of the root's pool.

@@ -16,6 +16,7 @@ from tests.support.periods import build_recorded_call, list_section, replay_stat
 from tests.support.replay import Replay
 from tests.support.scenarios import NOW as CLUSTER_NOW
 from tests.support.scenarios import healthy_scenario
+from tests.support.shared_pools import replay_pools
 from tests.support.storage_series import GIB, NOW, STATE, find_storage, set_history
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
 from tests.support.transcripts import run_scenario
@@ -110,6 +111,35 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
     )
     assert warning in answer.data["notes"]
     assert "79% of 1000.0 GiB used, 210.0 GiB free; for backup" in answer.text
+
+
+FAILURE_ON_LOCAL = [add_job(storage="local"), back_up(error=FULL_TARGET, storage="local")]
+ROOT_DISK_WARNING = (
+    "The storage shares its space with the root disk. When its space runs out, the node will be "
+    "unable to write its configuration, tasks or logs."
+)
+
+
+@pytest.mark.parametrize(
+    ("root_size", "advice"),
+    [
+        (1000, f"{ROOT_DISK_WARNING} Run du -xh -d 3 / on pve"),
+        (2000, "Run du in the storage's directory"),
+    ],
+    ids=["on the root disk", "on its own disk"],
+)
+def test_a_backup_that_does_not_fit_on_local_names_a_shared_root_disk(run, root_size, advice):
+    root_disk = set_row("/nodes", "node", "pve", disk=840 * GIB, maxdisk=root_size * GIB)
+    answer, _ = run(*FAILURE_ON_LOCAL, *set_usage(840, name="local"), root_disk)
+    (warning,) = list_section(answer, "Problems")
+    assert warning.startswith('WARNING: Storage "local" on pve had no room')
+    assert f"The next backup can fail too. {advice}" in warning
+
+
+def test_a_backup_that_does_not_fit_in_the_root_pool_names_the_root_disk(monkeypatch):
+    answer = replay_pools(monkeypatch, forget_backups, *FAILURE_ON_LOCAL, tool="list_storage")
+    (warning,) = list_warnings(answer)
+    assert f"{ROOT_DISK_WARNING} Run zfs list -o space" in warning
 
 
 CURRENT_FAILURES = {
