@@ -27,6 +27,14 @@ STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
 LXC_FAILURE_PATTERN = re.compile(
     f"lxc|startup for container|another process|{NO_PID_STATUS}|^{LXC_ERROR.pattern}"
 )
+# The hook writes files such as /etc/hosts into the container. Other statuses have other causes,
+# such as 32 for a failed mount.
+FAILED_SETUP_PATTERN = re.compile(r"exited with status 1 / [^/]*lxc\.hook\.pre-start")
+# Do not advise pct df, which leaves the container locked if a mount fails.
+FULL_ROOT_DISK_HINT = (
+    "One possible cause is a full root disk. If the output reports no space or an exceeded quota, "
+    "add space with pct resize, provided that the storage has room."
+)
 # pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
 DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"
 REJECTED_DEVICE_PATTERN = re.compile(
@@ -108,7 +116,7 @@ def explain_shared_start_error(
     if containers and (device := REJECTED_DEVICE_PATTERN.search(reason)):
         return _explain_rejected_device(reader, single, node, join_present(*device.groups()))
     if containers and LXC_FAILURE_PATTERN.search(reason):
-        return _explain_lxc_failure(reader, containers)
+        return _explain_lxc_failure(reader, containers, reason)
     if not containers and VAGUE_QEMU_ERROR.search(reason):
         return JOURNAL_ADVICE.format(node=node)
     return join_present(
@@ -123,18 +131,20 @@ def _explain_lack_of_memory(reader: ClusterReader, machine: Machine) -> str:
     return f"{text} {ASK_BEFORE_STOPPING_ADVICE}" if is_short else text
 
 
-def _explain_lxc_failure(reader: ClusterReader, containers: list[Machine]) -> str:
+def _explain_lxc_failure(reader: ClusterReader, containers: list[Machine], reason: str) -> str:
     last = containers[-1]  # the finding quotes its error
     config = fetch_config(reader, last) if len(containers) == 1 else None
     devices = config.devices if config else []
     required = join_truncated(device.label for device in devices if not device.is_optional)
     states = _fetch_mounted_storage_states(reader, containers)
-    command = f"pct start {last.vm_id} --debug on {last.node} for details."
-    advice = f"Run {command}"
+    debug_step = f"pct start {last.vm_id} --debug on {last.node} for details."
+    if FAILED_SETUP_PATTERN.search(reason):
+        debug_step += f" {FULL_ROOT_DISK_HINT}"
+    advice = f"Run {debug_step}"
     if False in states.values():  # another start could hang on the dead mount
         advice = "Bring the storage back first."
     elif None in states.values():
-        advice = f"Check the storage first. If it works, run {command}"
+        advice = f"Check the storage first. If it works, run {debug_step}"
     return join_present(
         required and f"The container requires {required}.",
         _describe_mounted_storages(states),

@@ -22,6 +22,12 @@ from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # The list of all pending updates needs Sys.Modify.
 SCOPE_NOTE = "Only Proxmox's own packages were checked, not the rest of Debian."
+# The nightly check discards apt's output, so only this status is left. Refresh logs the output.
+VAGUE_APT_ERROR = "command 'apt-get update' failed: exit code 100"
+SUBSCRIPTION_HINT = (
+    "One possible cause is an enterprise repository, for Proxmox VE or Ceph, without a "
+    "subscription. Click Refresh under Updates to see the actual error."
+)
 # Only the repositories of Proxmox VE have these, and not those of Ceph or the Backup Server.
 PVE_PACKAGES = ("pve-manager", "proxmox-ve")
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
@@ -223,6 +229,8 @@ def _check_apt_update_failures(
             f"The check for updates failed on {join_truncated(nodes)}: {quote(reason)}. "
             f"The check has been failing {durations}. See the node's Updates > Repositories page."
         )
+        if reason == VAGUE_APT_ERROR:
+            text += f" {SUBSCRIPTION_HINT}"
         yield Finding(Severity.NOTICE, text)
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.events import add_task_at
-from tests.support.overrides import set_machine, set_response
+from tests.support.overrides import set_machine, set_response, set_row, set_storage
 from tests.support.periods import replay_state
 
 
@@ -57,3 +57,45 @@ def test_a_missing_cpu_feature_is_named_if_it_made_the_start_fail(ask, is_cause)
     assert error in problem
     assert problem.count("ECX.aes") == is_cause
     assert ("The VM's CPU type asks for a feature" in problem) is is_cause
+
+
+PRE_START_ERROR = 'lxc_init: 845 Failed to run lxc.hook.pre-start for container "{}"'
+
+
+def fail_hook(vm_id, exit_status=1, error=PRE_START_ERROR):
+    status = f"startup for container '{vm_id}' failed"
+    log = [f"run_buffer: 571 Script exited with status {exit_status}", error.format(vm_id)]
+    return add_task_at(0, "vzstart", vm_id, status=status, log=[*log, f"TASK ERROR: {status}"])
+
+
+@pytest.mark.parametrize("ids", [[201], [201, 204]])
+def test_status_1_of_the_pre_start_hook_may_mean_a_full_root_disk(ask, ids):
+    (problem,) = ask(*map(fail_hook, ids)).data["attention"]
+    assert problem.endswith(
+        "--debug on pve1 for details. One possible cause is a full root disk. If the output "
+        "reports no space or an exceeded quota, add space with pct resize, provided that the "
+        "storage has room."
+    )
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [
+        *(fail_hook(201, exit_status) for exit_status in (2, 17, 32)),
+        fail_hook(201, error="lxc_setup: 3945 Failed to run mount hooks"),
+    ],
+)
+def test_other_statuses_and_hooks_suggest_no_full_root_disk(ask, failure):
+    (problem,) = ask(failure).data["attention"]
+    assert problem.endswith("--debug on pve1 for details.")
+
+
+def test_without_the_debug_step_nothing_refers_to_its_output(ask):
+    answer = ask(
+        fail_hook(201),
+        set_response("/nodes/pve1/lxc/201/config", {"mp0": "/var/lib/vz/films,mp=/films"}),
+        set_row("/storage", "storage", "local", type="dir", path="/var/lib/vz"),
+        set_storage("local", node="pve1", active=0, status="unknown"),
+    )
+    assert "Bring the storage back first." in answer.text
+    assert "pct resize" not in answer.text

@@ -215,6 +215,21 @@ def test_the_notice_says_since_when_the_check_has_failed(ask):
     assert "The check has been failing since 2026-11-25 06:00 (22 days ago). See" in notice
 
 
+def test_a_failed_check_without_a_cause_names_the_enterprise_repositories(ask):
+    log = [f"TASK ERROR: {APT_STATUS}"]
+    failure = add_task_at(0, "aptupdate", user=ROOT, status=APT_STATUS, log=log)
+    (notice,) = ask(failure).data["attention"]
+    assert notice.endswith(
+        "One possible cause is an enterprise repository, for Proxmox VE or Ceph, without a "
+        "subscription. Click Refresh under Updates to see the actual error."
+    )
+
+
+def test_a_failed_check_with_a_cause_gets_no_guess(ask):
+    (notice,) = ask(*add_failed_checks([1], error="404  Not Found")).data["attention"]
+    assert "subscription" not in notice
+
+
 def test_each_node_has_its_own_start_of_the_failures(ask):
     (notice,) = ask(*add_failed_checks([1, 2]), *add_failed_checks([1], "pve2")).data["attention"]
     assert "failing on pve1 since Wed 06:00 (37 h ago), on pve2 since 03:00 (16 h ago)." in notice
