@@ -103,6 +103,16 @@ def test_a_containers_own_memory_is_the_first_reason(ask, machine, used, pressur
     assert ("own memory" in line) is is_named
 
 
+@pytest.mark.parametrize("memory_wait", [83, 0])
+def test_a_longer_disk_wait_does_not_hide_a_containers_used_up_memory(ask, memory_wait):
+    waits = {"pressureiosome": 90, "pressurememorysome": memory_wait}
+    usage = set_machine("lxc/200", mem=int(1.94 * GIB), maxmem=2 * GIB, **waits)
+    line = list_section(ask(usage, tool="list_machines", name="200"), "Load")[0]
+    assert "waited mainly for disk" in line
+    assert "The disks are on storage" in line
+    assert ("has used up 97% of its own memory" in line) is bool(memory_wait)
+
+
 def test_nobody_is_told_to_wait_for_a_stale_lock(ask):
     text = ask(set_machine("qemu/100", lock="backup"), tool="list_machines", name="100").text
     assert "qm unlock 100" in text

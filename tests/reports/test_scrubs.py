@@ -1,7 +1,15 @@
-"""Test what list_storage says about the scrubs of ZFS pools."""
+"""Test what the lists say about the scrubs of ZFS pools."""
 
-from tests.support.overrides import set_response, set_row
-from tests.support.periods import list_section, replay_state
+import pytest
+
+from tests.support.overrides import set_response, set_row, set_vm_disks
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.shared_pools import replay_pools
+from tests.support.transcripts import run_scenario
+
+SINCE = "since Thu Dec 17 18:56:48 2026"
+FIGURES = "951M / 951M scanned, 38.0M / 951M issued at 38.0M/s 0B repaired, 4.00% done"
+RUNNING_SCRUB = f"scrub in progress {SINCE} {FIGURES}"
 
 
 def test_list_storage_tells_a_scrub_from_a_resilver(monkeypatch):
@@ -43,3 +51,66 @@ def test_a_running_scrub_says_how_far_it_is(ask):
         tool="list_storage",
     )
     assert f'ZFS pool "tank" on pve1: "{start}". The scan is 4.00% done.' in answer.data["notes"]
+
+
+def set_scans(*pools, scan=RUNNING_SCRUB):
+    for pool in pools:
+        yield set_row("/nodes/pve/disks/zfs", "name", pool, health="ONLINE")
+        yield set_response(f"/nodes/pve/disks/zfs/{pool}", {"scan": scan})
+
+
+def list_scans(answer, section):
+    return [line for line in list_section(answer, section) if line.startswith("ZFS pool")]
+
+
+@pytest.mark.parametrize("kind", ["scrub", "resilver"])
+def test_a_running_scan_is_an_observation_and_no_problem(monkeypatch, kind):
+    start = f"{kind} in progress {SINCE}"
+    answer = replay_pools(monkeypatch, *set_scans("tank", scan=f"{start} {FIGURES}"))
+    line = f'ZFS pool "tank" on pve: "{start}". The scan is 4.00% done.'
+    assert list_scans(answer, "Observations") == [line]
+    assert line in answer.data["observations"]
+    healthy = replay_pools(monkeypatch)
+    assert answer.data["attention"] == healthy.data["attention"]
+    assert answer.data["good_news"] == healthy.data["good_news"]
+
+
+@pytest.mark.parametrize(
+    ("guest", "pool", "count"),
+    [("101", "tank", 1), ("202", "media", 1), ("100", "rpool", 1), ("101", "rpool", 0)],
+    ids=["disk", "bind mount", "disk in a directory", "another pool"],
+)
+def test_a_lookup_has_the_scans_of_the_guests_pools_without_a_wait(monkeypatch, guest, pool, count):
+    state = *set_scans(pool), set_vm_disks("qemu/100", "local", node="pve")
+    answer = replay_pools(monkeypatch, *state, name=guest)
+    assert not answer.data["machines"][0].get("waits_for_disk")
+    assert len(list_scans(answer, "Load")) == count
+    assert sum("4.00% done" in note for note in answer.data["notes"]) == count
+
+
+@pytest.mark.parametrize("call", [{}, {"name": "101"}])
+def test_a_paused_scrub_is_no_load(monkeypatch, call):
+    scan = f"scrub paused {SINCE} scrub started on Thu Dec 17 18:50:00 2026 {FIGURES}"
+    assert "scrub" not in replay_pools(monkeypatch, *set_scans("tank", scan=scan), **call).text
+
+
+def test_the_line_is_limited_after_the_guests_pools_are_selected(monkeypatch):
+    state = list(set_scans("a", "b", "c", "media", "rpool", "tank"))
+    (line,) = list_scans(replay_pools(monkeypatch, *state), "Observations")
+    assert "tank" not in line
+    assert line.endswith("A scan is also running on 2 more pools.")
+    (line,) = list_scans(replay_pools(monkeypatch, *state, name="101"), "Load")
+    assert line == f'ZFS pool "tank" on pve: "scrub in progress {SINCE}". The scan is 4.00% done.'
+
+
+@pytest.mark.parametrize("guest", ["101", "102"], ids=["running", "stopped"])
+def test_a_scan_costs_a_lookup_no_request(monkeypatch, guest):
+    disk = set_response("/nodes/pve/qemu/102/config", {"scsi0": "tank:vm-102-disk-0,size=1G"})
+
+    def list_paths(*scans):
+        call = build_recorded_call(
+            "zfs/healthy", -1, disk, *scans, tool="list_machines", name=guest
+        )
+        return set(run_scenario(call, monkeypatch)[1].source_by_path)
+
+    assert list_paths(*set_scans("tank")) == list_paths()

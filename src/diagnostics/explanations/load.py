@@ -131,7 +131,9 @@ def _explain_wait(reader: ClusterReader, machines: list[Machine], waiting: Machi
         if config and config.cpu_limit:
             sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
     # A VM's waits are those of its process on the node, so its own memory does not explain them.
-    if resource is NodeResource.MEMORY and waiting.type == "lxc":
+    # Linux counts the rereading of evicted pages as a wait for both memory and disk, so a container
+    # that is short of memory can wait longest for disk.
+    if NodeResource.MEMORY in waiting.waits and waiting.type == "lxc":
         sentences[:0] = _describe_used_up_memory(waiting)
     return " ".join([f"waited mainly for {resource} in the last 10 s.", *sentences])
 

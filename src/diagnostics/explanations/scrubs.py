@@ -17,7 +17,7 @@ SCAN_PROGRESS = re.compile(r"\d+(\.\d+)?% done")
 def describe_scans(pools: list[ZfsPool]) -> list[str]:
     """Quote the pools' scans. A pool whose status could not be read is left out."""
     scanned = sorted((pool for pool in pools if pool.details.get("scan")), key=_rank)
-    lines = [_describe_scan(pool) for pool in scanned[:MAX_LISTED_SCANS]]
+    lines = [_describe_last_scan(pool) for pool in scanned[:MAX_LISTED_SCANS]]
     if omitted := scanned[MAX_LISTED_SCANS:]:
         text = f"Not listed: {pluralize(len(omitted), 'more pool')}"
         if _is_finished_scrub(omitted[0]):
@@ -29,13 +29,31 @@ def describe_scans(pools: list[ZfsPool]) -> list[str]:
     return lines
 
 
+def has_running_scan(pool: ZfsPool) -> bool:
+    """Whether a scrub or resilver is running. A paused scrub also has "% done"."""
+    return " in progress since " in str(pool.details.get("scan"))
+
+
+def describe_running_scans(pools: list[ZfsPool]) -> str:
+    """Quote running scans in one line. By default, all pools are scrubbed at the same time."""
+    pools = sorted(pools, key=_rank)
+    sentences = [_describe_scan(pool) for pool in pools[:MAX_LISTED_SCANS]]
+    if omitted := pools[MAX_LISTED_SCANS:]:
+        sentences.append(f"A scan is also running on {pluralize(len(omitted), 'more pool')}.")
+    return " ".join(sentences)
+
+
+def _describe_last_scan(pool: ZfsPool) -> str:
+    text = _describe_scan(pool)
+    if _parse_scan(pool).startswith("resilver"):
+        text += " A resilver is no scrub, and ZFS shows only the last scan."
+    return text
+
+
 def _describe_scan(pool: ZfsPool) -> str:
-    scan = _parse_scan(pool)
-    text = f"ZFS pool {quote(pool.name)} on {pool.node}: {quote(scan)}."
+    text = f"ZFS pool {quote(pool.name)} on {pool.node}: {quote(_parse_scan(pool))}."
     if progress := SCAN_PROGRESS.search(str(pool.details["scan"])):
         text += f" The scan is {progress[0]}."
-    if scan.startswith("resilver"):
-        text += " A resilver is no scrub, and ZFS shows only the last scan."
     return text
 
 

@@ -1,7 +1,7 @@
-"""Report ZFS pools with failed disks or damaged files.
+"""Report ZFS pools with failed disks or damaged files, and mention running scrubs and resilvers.
 
-A directory storage or a bind mount is traced to a ZFS pool by its path, which must begin with the
-pool's name, as in /tank/films. If that fails for a storage, a damaged pool of its node "may
+A directory storage or a bind mount is traced to a damaged pool by its path, which must begin with
+the pool's name, as in /tank/films. If that fails for a storage, a damaged pool of its node "may
 concern" it.
 """
 
@@ -23,6 +23,7 @@ from ...cluster.disks.zfs_redundancy import (
     iter_unprotected_disks,
 )
 from ...cluster.storage.boot_disks import probe_boot_pool
+from ...cluster.storage.shared_space import fetch_zfs_pool_name
 from ...cluster.storage.storages import (
     fetch_node_storages,
     fetch_storages_in_pool,
@@ -37,7 +38,8 @@ from ...text.formatting import (
 from ...text.sanitize import quote, sanitize
 from ...transport.values import parse_number
 from ..explanations.boot_disks import RESILVERING_BOOT_DISK_ADVICE, advise_on_boot_disk
-from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
+from ..explanations.scrubs import describe_running_scans, has_running_scan
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
 ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
@@ -75,6 +77,32 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
         verb = inflect(pools, "is", "are")
         text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
         yield Finding(Severity.OK, text)
+    yield from _check_running_scans(context, pools)
+
+
+def _check_running_scans(context: RuleContext, pools: list[ZfsPool]) -> Iterator[Finding]:
+    """The line names only a few pools, so those of the listed machines are selected first."""
+    scanning = list(filter(has_running_scan, pools))
+    used = context.fetch_used_storages()
+    if scanning and used is not None:
+        if not any(machine.runs for machine in context.fetch_machines()):
+            return  # no listed machine can be slow, and tracing its disks would cost a request
+        used_pools = _fetch_used_pools(context, used)
+        scanning = [pool for pool in scanning if identify_pool(pool.node, pool.name) in used_pools]
+    if scanning:
+        yield Finding(Severity.INFO, describe_running_scans(scanning), storages=used or ())
+
+
+def _fetch_used_pools(context: RuleContext, used: NodeStorages) -> NodeStorages:
+    """Return the pools of the `used` storages, and those of the listed containers' bind mounts."""
+    reader = context.reader
+    storages = fetch_node_storages(reader, context.online, context.storage_endpoint)
+    pools = set(context.fetch_mounted_pools())
+    for storage in storages:
+        node = storage.nodes[0]
+        if (node, storage.storage) in used:
+            pools.add(identify_pool(node, fetch_zfs_pool_name(reader, storage, storages)))
+    return pools
 
 
 def _choose_severity(pool: ZfsPool) -> Severity:
@@ -183,4 +211,4 @@ def _describe_device_problem(device: DeviceTree) -> str:
     return f"{name} is in use" if state == "INUSE" else ""
 
 
-RULES = (Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,)),)
+RULES = (Rule("ZFS pools", Topic.STORAGE, check_zfs_pools, (ZFS_POOLS,), Trait.DESCRIBES_LOAD),)
