@@ -1,9 +1,17 @@
 """Test a node whose pvedaemon is down while its pveproxy still responds."""
 
+from unittest.mock import Mock
+
 import pytest
 
-from tests.support.faults import PVE3_OFFLINE, add_finished_task
+from src.client import ProxmoxClient
+from src.cluster.nodes.nodes import SEND_TIMEOUT, probe_daemon_refusing
+from src.transport.errors import WithheldError
+from src.transport.reader import ClusterReader
+from tests.support.faults import PVE3_OFFLINE, add_finished_task, delay_response
 from tests.support.overrides import set_response
+from tests.support.replay import Replay
+from tests.support.scenarios import healthy_recording
 from tests.support.storage_series import replay_host
 
 LISTS = ("disks/zfs", "lxc")
@@ -42,3 +50,14 @@ def test_a_lost_node_keeps_its_one_finding(ask, loss):
 def test_a_daemon_that_returns_errors_is_not_unresponsive(ask):
     errors = (set_response(f"/nodes/pve3/{path}", None, 500, "got timeout") for path in LISTS)
     assert ask(*errors).data["attention"] == []
+
+
+def test_the_probe_does_not_wait_for_a_pool_list_that_the_gate_withholds(monkeypatch):
+    replay = Replay(healthy_recording(delay_response("/nodes/pve3/disks/zfs", 25)), 0)
+    replay.start(monkeypatch)
+    reader = ClusterReader(ProxmoxClient().api)
+    # A replay runs each request to its end at once, so its gate never has one that is waiting.
+    monkeypatch.setattr(reader.api.gate, "find_reason_for_wait", lambda _: Mock(WithheldError))
+    assert not probe_daemon_refusing(reader, "pve3")
+    assert replay.clock.now == pytest.approx(SEND_TIMEOUT, abs=0.1)  # on the virtual clock
+    assert not list(reader.gaps)
