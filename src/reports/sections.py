@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timezone
 from typing import NamedTuple
 from zoneinfo import available_timezones
@@ -51,11 +51,11 @@ class Section(NamedTuple):
 class Layout:
     """The sections that appear before and after the table in a list tool's text output.
 
-    The structured content omits the sections, because it has the same lines in other fields.
+    The structured content and the repr omit the sections, because other fields have their lines.
     """
 
-    before_rows: Sequence[Section] = ()
-    after_rows: Sequence[Section] = ()
+    before_rows: Sequence[Section] = field(default=(), repr=False)
+    after_rows: Sequence[Section] = field(default=(), repr=False)
 
 
 def format_problems(findings: Iterable[Finding]) -> list[str]:

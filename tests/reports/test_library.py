@@ -210,3 +210,18 @@ def test_a_false_value_is_no_filter_or_period_but_matches_no_node(monkeypatch, v
     result = client.get_all_machines(status=value, name=value, since=value, until=value)
     assert (result.total, result.period) == (client.get_all_machines().total, None)
     assert client.get_all_machines(node=value).machines == []
+
+
+@pytest.mark.parametrize("method", ["get_overview", "get_all_machines", "get_all_storage"])
+def test_a_report_has_its_layout_but_does_not_print_it(start_cluster, method):
+    start_cluster()
+    report = getattr(ProxmoxClient(), method)()
+    assert "Section(" not in repr(report)
+    assert "_rows=" not in repr(report)
+    assert {"before_rows", "after_rows"} <= asdict(report).keys()
+
+
+def test_a_list_without_a_node_has_no_section_on_a_reboot(start_cluster):
+    start_cluster()
+    titles = [section.title for section in ProxmoxClient().get_all_machines().after_rows]
+    assert titles == ["Problems", "Load", "Notes", "Not checked"]
