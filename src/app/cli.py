@@ -54,6 +54,7 @@ def run(mcp: StrictServer) -> None:
         log_settings(Settings.read())
     except ProxmoxError as error:  # keep serving, so that each call can report the error
         log.error("%s", error)
+    log.info("Waiting on stdin for the MCP client that launched this server. It opens no port.")
     gc.set_threshold(GC_THRESHOLD, 1, 1)  # full collections must still free earlier calls' data
     mcp.middleware.append(_record_message)
     try:

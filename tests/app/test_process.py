@@ -113,6 +113,7 @@ def test_the_docker_option_is_named_only_if_stdin_closes_before_any_message(
 ) -> None:
     log = subprocess.run(COMMAND, check=True, capture_output=True, cwd=ROOT, input=stdin).stderr
     assert (b"docker run needs -i" in log) == (not stdin)
+    assert b"Waiting on stdin for the MCP client that launched this server" in log
 
 
 def test_a_server_in_a_container_without_stdin_names_the_missing_docker_option(

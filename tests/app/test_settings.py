@@ -12,10 +12,11 @@ from dotenv import dotenv_values
 
 from src.models import ProxmoxError
 from src.settings import PROJECT, Settings, read_settings
-from tests.support.cluster import SECRET, build_environ
+from tests.support.cluster import build_environ
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.outcomes import Outcome
+from tests.support.secret import SECRET
 
 URL, USER, TOKEN_ID, TOKEN_SECRET, VERIFY_SSL = VARIABLE_NAMES = list(build_environ(*"12345"))
 VALID_SETTINGS = build_environ("https://pve.lan:8006", "mcp@pve", "mcp-token", SECRET)
@@ -465,3 +466,34 @@ def test_verify_ssl_accepts_the_usual_booleans(tmp_path, words, verifies):
         write_env_file(tmp_path / ".env", VALID_SETTINGS | {VERIFY_SSL: word})
         assert Settings.read().verify_ssl is verifies
         assert Settings.parse(VALID_SETTINGS | {VERIFY_SSL: word}).verify_ssl is verifies
+
+
+@pytest.fixture
+def mounted_file(monkeypatch, tmp_path):
+    """Provide the path of .env in a container that has no settings in its environment."""
+    monkeypatch.setattr(os, "getpid", lambda: 1)
+    for name in VARIABLE_NAMES:
+        monkeypatch.delenv(name, raising=False)
+    return tmp_path / ".env"
+
+
+@pytest.mark.parametrize("cause", ["is a directory", "the container's user cannot read it"])
+def test_an_unreadable_mount_is_named_until_the_environment_is_complete(
+    monkeypatch, mounted_file, cause
+):
+    if cause == "is a directory":
+        mounted_file.mkdir()
+    else:  # no file mode stops root, which may run the tests
+        write_env_file(mounted_file, VALID_SETTINGS)
+        monkeypatch.setattr(Path, "read_bytes", raise_permission_error)
+    for name, value in VALID_SETTINGS.items():
+        with pytest.raises(ProxmoxError, match=f"{cause}.* --env-file"):
+            Settings.read()
+        monkeypatch.setenv(name, value)
+    assert Settings.read().about == "Settings were read from the environment."
+
+
+def test_a_mounted_file_without_settings_is_not_called_missing(mounted_file):
+    mounted_file.touch()
+    with pytest.raises(ProxmoxError, match=r"\.env was not used\..* set all variables"):
+        Settings.read()
