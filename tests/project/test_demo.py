@@ -21,9 +21,10 @@ from src import server
 from src.client import ProxmoxClient
 from src.settings import Settings
 from src.text.times import DAY, HOUR, MINUTE
-from tests.support.cluster import SECRET, TOKEN, serve_cluster
+from tests.support.cluster import TOKEN, serve_cluster
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
+from tests.support.secret import SECRET
 from tests.tools import demo, install
 from tests.tools.demo_cluster import DemoCluster
 from tests.tools.demo_usage import NODE_OWN_MEMORY

@@ -16,10 +16,10 @@ from src.client import ProxmoxClient
 from src.settings import Settings
 from src.transport.reader import ClusterReader
 from tests.support import healthy
+from tests.support.secret import SECRET
 
 GIB = 1024**3
 TOKEN = "mcp@pve!t"
-SECRET = "0badc0de-5ec7-4e70-8e11-600dfe110w42"
 VARIABLE_SUFFIXES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
 SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
 

@@ -7,8 +7,8 @@ from typing import Any, NamedTuple
 import anyio
 import pytest
 
-from tests.support.cluster import SECRET
 from tests.support.outcomes import Outcome, assert_outcome
+from tests.support.secret import SECRET
 
 Patch = pytest.MonkeyPatch
 

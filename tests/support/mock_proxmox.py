@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 
 from proxmoxer import ResourceException
 
-from tests.support.cluster import SECRET
+from tests.support.secret import SECRET
 
 ENVIRON = {
     "PROXMOX_URL": "https://pve.lan:8006",

@@ -11,9 +11,9 @@ from subprocess import PIPE
 from threading import Timer
 from typing import Any, Self
 
-from tests.support.cluster import SECRET
 from tests.support.outcomes import Outcome, assert_outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.secret import SECRET
 
 ROOT = Path(__file__).parents[2]
 COMMAND = [sys.executable, "-m", "src.server"]

@@ -21,7 +21,8 @@ from proxmoxer.core import ProxmoxResource
 from requests.adapters import HTTPAdapter
 
 from tests.support import healthy
-from tests.support.cluster import SECRET, build_environ
+from tests.support.cluster import build_environ
+from tests.support.secret import SECRET
 
 RECORDINGS = Path(__file__).parents[1] / "recordings"
 ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")

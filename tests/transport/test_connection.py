@@ -20,11 +20,12 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.certificates import serve_with_certificate_files
-from tests.support.cluster import NO_COROSYNC, NO_QUORUM, SECRET, Cluster, drop_connection
+from tests.support.cluster import NO_COROSYNC, NO_QUORUM, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
 from tests.support.outcomes import Outcome
 from tests.support.replay import Clock
+from tests.support.secret import SECRET
 
 Connect = Callable[..., ProxmoxClient]
 START_VM_PATH = "nodes/pve1/qemu/100/status/start"

@@ -15,9 +15,10 @@ from src.settings import Settings
 from src.tls import CA_BUNDLE_VARIABLES
 from src.transport.errors import error_from_exception
 from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serve_with_certificate
-from tests.support.cluster import SECRET, SETTINGS, build_environ
+from tests.support.cluster import SETTINGS, build_environ
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
+from tests.support.secret import SECRET
 
 PROXMOX_CA = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
 OLD_PROXMOX_CA = Certificate(PROXMOX_CA_SUBJECT, is_ca=True)
