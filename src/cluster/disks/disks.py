@@ -81,6 +81,7 @@ ZFS_POOL = "ZFS pool"
 VOLUME_GROUP = "volume group"
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
 ZFS_POOL_DETAILS_TIMEOUT = 5.0
+FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "logs": "log device",
     "cache": "cache device",
@@ -230,6 +231,14 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         ZfsPool(*key, sanitize(rows[key].get("health")), reader.fetch_dict(endpoint))
         for key, endpoint in endpoints.items()
     ]
+
+
+def probe_zfs_pool_works(reader: ClusterReader, node: str, name: str) -> bool:
+    """Whether a node lists the pool, and not as failed. A degraded pool works."""
+    return any(
+        row.get("name") == name and row.get("health") not in FAILED_ZFS_POOL_STATES
+        for row in reader.fetch_list(ZFS_POOLS, node)
+    )
 
 
 class ZfsPoolUsage(NamedTuple):

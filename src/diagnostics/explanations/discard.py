@@ -3,6 +3,7 @@
 The remedy is a restart and a trim, so it is left out wherever one of those could do harm.
 """
 
+from ...cluster.disks.disks import probe_zfs_pool_works
 from ...cluster.guests.config import fetch_machines_with_configs
 from ...cluster.storage.storages import has_run_out
 from ...cluster.storage.thin_pools import probe_thin_pool_may_have_problem
@@ -10,13 +11,13 @@ from ...models import Machine, Storage
 from ...text.guide import cite_guide
 from ...text.names import join_machine_names
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import STORAGE_CONFIGS
+from ...transport.storage_config import STORAGE_CONFIGS, parse_pool
 from ...transport.values import parse_bool
 
 # The option stays pending until QEMU restarts, which a reboot from inside the guest does not do.
 DISCARD_ADVICE = (
     "With Discard on and the VM restarted through Proxmox, a trim in the guest can release unused "
-    f"blocks that no snapshot holds: see {cite_guide('Trim/Discard')}."
+    "blocks that no {holder} holds: see {section}."
 )
 
 
@@ -35,16 +36,20 @@ def explain_missing_discard(
         f"Discard is off for disks of {join_machine_names(vms)}, so deleting files there frees no "
         "space on the storage."
     )
-    return [text, DISCARD_ADVICE]
+    # A disk that is older than its storage's option `sparse` keeps its reservation, which the API
+    # does not show.
+    is_zfs = any(storage.type == "zfspool" for storage in group)
+    holder = "snapshot or reservation" if is_zfs else "snapshot"
+    return [text, DISCARD_ADVICE.format(holder=holder, section=cite_guide("Trim/Discard"))]
 
 
 def _probe_trim_frees_space(reader: ClusterReader, storage: Storage) -> bool:
     if storage.type == "lvmthin":  # a trim writes to the pool's metadata
         return not probe_thin_pool_may_have_problem(reader, storage)
     return storage.type == "zfspool" and any(
-        parse_bool(config.get("sparse"))
+        probe_zfs_pool_works(reader, storage.nodes[0], parse_pool(config))
         for config in reader.fetch_list(STORAGE_CONFIGS)
-        if config["storage"] == storage.storage
+        if config["storage"] == storage.storage and parse_bool(config.get("sparse"))
     )
 
 

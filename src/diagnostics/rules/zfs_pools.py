@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 
 from ...cluster.disks.disks import (
+    FAILED_ZFS_POOL_STATES,
     ZFS_POOLS,
     DeviceTree,
     ZfsPool,
@@ -46,7 +47,6 @@ ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
-FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:

@@ -114,6 +114,18 @@ def test_a_linked_clone_is_named_only_on_sparse_zfs_with_room(
     finding = find_finding(answer)
     assert finding.partition(": ")[2].startswith(subject)
     assert ("Discard is off for disks of VM 100 (web)," in finding) is is_named
+    assert ("blocks that no snapshot or reservation holds" in finding) is is_named
+
+
+@pytest.mark.parametrize(("health", "is_named"), [("DEGRADED", True), ("SUSPENDED", False)])
+def test_no_restart_is_advised_on_a_failed_zfs_pool(monkeypatch, health, is_named):
+    answer = replay_pools(
+        monkeypatch,
+        fill("local-zfs"),
+        set_row("/nodes/pve/disks/zfs", "name", "rpool", health=health),
+        configure(scsi0="local-zfs:vm-100-disk-0,size=100G"),
+    )
+    assert ("Discard" in find_finding(answer)) is is_named
 
 
 def test_a_finding_with_twenty_vms_is_complete(report):
