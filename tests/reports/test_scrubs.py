@@ -114,3 +114,9 @@ def test_a_scan_costs_a_lookup_no_request(monkeypatch, guest):
         return set(run_scenario(call, monkeypatch)[1].source_by_path)
 
     assert list_paths(*set_scans("tank")) == list_paths()
+
+
+def test_a_stopped_guest_in_the_list_does_not_hide_the_scan_of_a_running_one(monkeypatch):
+    answer = replay_pools(monkeypatch, *set_scans("tank"), name="101 102")
+    assert [row["status"] for row in answer.data["machines"]] == ["running", "stopped"]
+    assert len(list_scans(answer, "Load")) == 1

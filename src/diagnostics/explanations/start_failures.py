@@ -32,8 +32,8 @@ LXC_FAILURE_PATTERN = re.compile(
 FAILED_SETUP_PATTERN = re.compile(r"exited with status 1 / [^/]*lxc\.hook\.pre-start")
 # Do not advise pct df, which leaves the container locked if a mount fails.
 FULL_ROOT_DISK_HINT = (
-    "One possible cause is a full root disk. If the output reports no space or an exceeded quota, "
-    "add space with pct resize, provided that the storage has room."
+    "One possible cause is a full root disk in the container. If the output reports no space or "
+    "an exceeded quota, add space with pct resize, provided that the storage has room."
 )
 # pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
 DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"

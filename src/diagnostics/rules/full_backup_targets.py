@@ -155,15 +155,15 @@ def _build_advice_finding(target: FullTarget) -> Finding:
     """Build a finding about the space alone, for `_add_failures` to complete."""
     sentences = []
     group = list(target.space)
+    names = format_storage_names(storage.storage for storage in target.space)
     if target.shares_root_disk:
         root_disk = Storage(storage=ROOT_DISK, type="", nodes=target.storage.nodes)
         group.append(root_disk)
-        sentences.append("The storage shares its space with the root disk.")
+        sentences.append(f"The node's root disk shares its space with {names}.")
         sentences.append(describe_effects([root_disk]))
     if target.storage.active:  # du would hang on a dead mount
         sentences.append(advise_on_space(group, can_be_trimmed=False))
-    if len(target.space) > 1:
-        names = format_storage_names(storage.storage for storage in target.space)
+    if len(target.space) > 1 and not target.shares_root_disk:
         sentences.append(f"The free space is shared by {names}, so any of them can fill it.")
     return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))
 

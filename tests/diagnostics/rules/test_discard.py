@@ -54,6 +54,17 @@ def test_the_vms_are_ranked_by_their_disks_without_discard_even_if_stopped(repor
     assert "off for disks of VM 102 (test), VM 101 (db), VM 100 (web), so" in finding
 
 
+def test_a_vms_disks_are_added_up(report):
+    disks = {f"scsi{n}": f"local-lvm:vm-101-disk-{n},size=60G" for n in range(2)}
+    finding = report(configure(scsi0=DISK), configure(101, **disks))
+    assert "off for disks of VM 101 (db), VM 100 (web), so" in finding
+
+
+def test_a_thick_zfs_storage_beside_a_sparse_one_gets_no_advice(monkeypatch):
+    answer = replay_pools(monkeypatch, fill("tank"), configure(scsi0="tank:vm-100-disk-0,size=8G"))
+    assert "Discard" not in find_finding(answer)
+
+
 def test_a_forecast_names_them_too(report):
     used_at = grow_nightly(2, 70)
     finding = report(

@@ -72,9 +72,9 @@ def fail_hook(vm_id, exit_status=1, error=PRE_START_ERROR):
 def test_status_1_of_the_pre_start_hook_may_mean_a_full_root_disk(ask, ids):
     (problem,) = ask(*map(fail_hook, ids)).data["attention"]
     assert problem.endswith(
-        "--debug on pve1 for details. One possible cause is a full root disk. If the output "
-        "reports no space or an exceeded quota, add space with pct resize, provided that the "
-        "storage has room."
+        "--debug on pve1 for details. One possible cause is a full root disk in the container. "
+        "If the output reports no space or an exceeded quota, add space with pct resize, provided "
+        "that the storage has room."
     )
 
 

@@ -115,7 +115,7 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
 
 FAILURE_ON_LOCAL = [add_job(storage="local"), back_up(error=FULL_TARGET, storage="local")]
 ROOT_DISK_WARNING = (
-    "The storage shares its space with the root disk. When its space runs out, the node will be "
+    "The node's root disk shares its space with {}. When its space runs out, the node will be "
     "unable to write its configuration, tasks or logs."
 )
 
@@ -123,7 +123,7 @@ ROOT_DISK_WARNING = (
 @pytest.mark.parametrize(
     ("root_size", "advice"),
     [
-        (1000, f"{ROOT_DISK_WARNING} Run du -xh -d 3 / on pve"),
+        (1000, ROOT_DISK_WARNING.format('storage "local"') + " Run du -xh -d 3 / on pve"),
         (2000, "Run du in the storage's directory"),
     ],
     ids=["on the root disk", "on its own disk"],
@@ -139,7 +139,9 @@ def test_a_backup_that_does_not_fit_on_local_names_a_shared_root_disk(run, root_
 def test_a_backup_that_does_not_fit_in_the_root_pool_names_the_root_disk(monkeypatch):
     answer = replay_pools(monkeypatch, forget_backups, *FAILURE_ON_LOCAL, tool="list_storage")
     (warning,) = list_warnings(answer)
-    assert f"{ROOT_DISK_WARNING} Run zfs list -o space" in warning
+    sharers = 'storages "local", "local-zfs"'
+    assert f"{ROOT_DISK_WARNING.format(sharers)} Run zfs list -o space" in warning
+    assert warning.count(sharers) == 1
 
 
 CURRENT_FAILURES = {
