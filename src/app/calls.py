@@ -31,6 +31,12 @@ INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
     "was a start, stop or reboot, the outcome is unknown: check the machine before trying again."
 )
+POSITIONAL_FORCE_ERROR = (
+    "Nothing was sent to Proxmox: force must be a keyword argument. Write force=True to cut the "
+    "power, or leave it out to shut the machine down."
+)
+# The SDK raises this as a plain ValueError for the context that `mcp.call_tool` creates.
+NO_REQUEST_ERROR = "Context is not available outside of a request"
 # anyio's default limiter allows 40 threads, which the SDK also uses for stdin and stdout. With that
 # limiter, 40 calls that wait for Proxmox would block the whole server.
 UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
@@ -60,7 +66,9 @@ async def run_tool(
     return CallToolResult(content=[TextContent(type="text", text=text)], structured_content=content)
 
 
-async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) -> CallToolResult:
+async def run_power_tool(
+    ctx: Context | None, vm_id: int, node: str, action: Action
+) -> CallToolResult:
     """Run a power action, with progress notifications and support for cancellation."""
     cancelled = Event()
 
@@ -75,18 +83,35 @@ async def run_power_tool(ctx: Context, vm_id: int, node: str, action: Action) ->
         cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
 
 
+def refuse_positional_force(ctx: object) -> None:
+    """Raise ToolError if stop_machine got a value such as True in the place of its context."""
+    if ctx is not None and not hasattr(ctx, "report_progress"):
+        raise ToolError(POSITIONAL_FORCE_ERROR)
+
+
 def _call_and_render(call: Callable[[ProxmoxClient], ToolResult]) -> RenderedResult:
     from .rendering.response import render
 
     return render(call(get_current_client()))
 
 
-def create_progress_callback(ctx: Context) -> Progress:
+def create_progress_callback(ctx: Context | None) -> Progress | None:
     """Return a callback that sends MCP progress notifications from a worker thread.
 
-    Some MCP clients cancel a long tool call that reports no progress.
+    Some MCP clients cancel a long tool call that reports no progress. Without an MCP request, as
+    in a test that calls a tool directly, there is nobody to notify.
     """
-    return lambda *report: anyio.from_thread.run(ctx.report_progress, *report)
+    if not ctx:
+        return None
+
+    def report(elapsed: float, total: float, message: str) -> None:
+        try:
+            anyio.from_thread.run(ctx.report_progress, elapsed, total, message)
+        except ValueError as error:
+            if str(error) != NO_REQUEST_ERROR:
+                raise
+
+    return report
 
 
 def get_current_client() -> ProxmoxClient:

@@ -2,6 +2,7 @@
 
 Everything in that file has been released, so changing or removing a line is a breaking change.
 UPDATE_ANSWERS=1 can therefore only add lines, and optional parameters at the end of a signature.
+Giving a parameter a default breaks nothing either, but its line must be edited by hand.
 tests/answers/schemas.txt covers the tools and the fields of the results.
 """
 

@@ -27,10 +27,10 @@ def run_pytest(*arguments):
 
 
 def test_the_mocked_tests_need_no_extra_package():
-    # One test of each file uses all their imports and shared fixtures.
-    result = run_pytest(*MOCKED_TESTS, "-k", "test_get_version or test_list_storage")
+    # These tests use all imports and shared fixtures of the two files.
+    result = run_pytest(*MOCKED_TESTS, "-k", "test_get_version or test_list_storage or directly")
     assert result.returncode == pytest.ExitCode.OK, result.stdout + result.stderr
-    assert "2 passed" in result.stdout
+    assert "3 passed" in result.stdout
 
 
 def test_a_bare_pytest_fails_with_one_message():

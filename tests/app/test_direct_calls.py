@@ -1,0 +1,131 @@
+"""Test the tools without an MCP session, as a user's own tests call them."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+from mcp import Client
+from mcp.server.mcpserver import Context
+from mcp.server.mcpserver.exceptions import ToolError
+
+from src import server
+from tests.support.mcp_client import call_tool
+from tests.support.outcomes import Outcome
+
+VM = "nodes/pve1/qemu/100"
+TARGET = {"vm_id": 100, "node": "pve1"}
+PERIOD = {"since": "3h", "until": "1h"}
+FILTERS = {"node": "pve1", "status": "running", "name": "web", "tag": "prod", "pool": "lab"}
+WAYS_TO_CALL = {
+    "function": lambda tool, arguments: getattr(server, tool)(**arguments),
+    "call_tool": server.mcp.call_tool,
+}
+
+
+@pytest.fixture(params=WAYS_TO_CALL)
+def call_directly(request):
+    """Provide a function that returns a tool's structured content."""
+
+    def call_directly(tool, arguments):
+        return asyncio.run(WAYS_TO_CALL[request.param](tool, arguments)).structured_content
+
+    return call_directly
+
+
+def prepare_host(proxmox, status="running"):
+    row = {"vmid": 100, "name": "web", "status": status, "tags": "prod", "uptime": 3600}
+    proxmox.responses = {
+        "nodes": [{"node": "pve1", "status": "online"}],
+        "nodes/pve1/qemu": [row],
+        "nodes/pve1/storage": [{"storage": "local", "type": "dir", "active": 1}],
+        "cluster/status": [{"type": "cluster", "name": "office", "quorate": 1}],
+        "cluster/resources": [
+            {"type": "node", "node": "pve1", "status": "online"},
+            {"type": "qemu", "node": "pve1", "pool": "lab", **row},
+        ],
+        f"{VM}/status/current": row,
+    }
+
+
+def prepare_action(proxmox, action):
+    prepare_host(proxmox, "stopped" if action == "start" else "running")
+    task = f"UPID:pve1:0000C350:0A0B0C0D:6B2F4CDD:qm{action}:100:mcp@pve!mcp-token:"
+    running = {"status": "running", "uptime": 1, "running-qemu": "10.0.2"}
+    proxmox.responses[f"{VM}/status/{action}"] = task
+    proxmox.after_post = {
+        f"nodes/pve1/tasks/{task}/status": {"status": "stopped", "exitstatus": "OK"},
+        f"{VM}/status/current": running if action in ("start", "reboot") else {"status": "stopped"},
+    }
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments", "table"),
+    [
+        ("list_infrastructure", PERIOD, "nodes"),
+        ("list_machines", {"details": True}, "machines"),
+        ("list_machines", FILTERS | PERIOD, "machines"),
+        ("list_storage", {}, "storages"),
+    ],
+)
+def test_a_list_needs_no_session(proxmox, call_directly, tool, arguments, table):
+    prepare_host(proxmox)
+    assert len(call_directly(tool, arguments)[table]) == 1
+    assert proxmox.posts == []
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments", "action"),
+    [
+        ("start_machine", {}, "start"),
+        ("stop_machine", {}, "shutdown"),
+        ("stop_machine", {"force": True}, "stop"),
+        ("reboot_machine", {}, "reboot"),
+    ],
+)
+def test_a_power_tool_needs_no_session(proxmox, call_directly, tool, arguments, action):
+    prepare_action(proxmox, action)
+    assert call_directly(tool, TARGET | arguments)["finished"]
+    assert proxmox.posts == [f"{VM}/status/{action}"]
+
+
+@pytest.mark.parametrize("ctx", [None, Context(), SimpleNamespace(report_progress=AsyncMock())])
+def test_a_context_in_third_place_does_not_cut_the_power(proxmox, ctx):
+    prepare_action(proxmox, "shutdown")
+    asyncio.run(server.stop_machine(100, "pve1", ctx))
+    assert proxmox.posts == [f"{VM}/status/shutdown"]
+
+
+@pytest.mark.parametrize("force", [True, False, 0, "true"])
+def test_force_in_third_place_is_refused(proxmox, force):
+    prepare_action(proxmox, "stop")
+    with pytest.raises(ToolError, match=r"Nothing was sent to Proxmox: .* Write force=True"):
+        asyncio.run(server.stop_machine(100, "pve1", force))
+    assert not proxmox.options  # no client was created
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments", "message"),
+    [
+        ("start_machine", TARGET, "start 100"),
+        ("list_machines", {"details": True}, "machines"),
+    ],
+)
+def test_a_real_client_gets_progress(proxmox, tool, arguments, message):
+    prepare_action(proxmox, "start")
+    record = AsyncMock()
+
+    async def call():
+        async with Client(server.mcp, mode="legacy", validate_tool_results=False) as client:
+            await client.call_tool(tool, arguments, progress_callback=record)
+
+    asyncio.run(call())
+    assert record.call_args.args[2] == message
+
+
+def test_another_error_of_report_progress_is_not_hidden(proxmox, monkeypatch, caplog):
+    prepare_action(proxmox, "start")
+    monkeypatch.setattr(Context, "report_progress", AsyncMock(side_effect=ValueError("broken")))
+    call_tool("start_machine", expect=Outcome.CRASH, **TARGET)
+    assert "ValueError: broken" in caplog.text
+    assert proxmox.posts == []
