@@ -23,6 +23,14 @@ StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by
 
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")
+# The errors of pve-storage that mean that a storage was unavailable.
+UNAVAILABLE_STORAGE_PATTERN = re.compile(
+    r"storage '[\w.-]+' (is not online|is disabled|is not available on node|does not exist)"
+    r"|(activate|connection check for) storage '"
+)
+# From check_volume_storage_type in qemu-server, and __mountpoint_mount in pve-container.
+CONTENT_TYPE_PATTERN = re.compile(r"content[- ]type '(\w+)'|does not support containers")
+CONTENT_TYPE_LABELS = {"images": "Disk image", "iso": "ISO image", "rootdir": "Container"}
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(
     f"lxc|startup for container|another process|{NO_PID_STATUS}|^{LXC_ERROR.pattern}"
@@ -113,6 +121,9 @@ def explain_shared_start_error(
         return CPU_TYPE_ADVICE.format(node=node)
     if MISSING_BRIDGE_PATTERN.search(reason):
         return MISSING_BRIDGE_ADVICE
+    if content_type := _parse_missing_content_type(reason):
+        volumes = _explain_affected_volumes(reader, single, reason)
+        return join_present(volumes, _advise_on_content_type(content_type), separator=" ")
     if containers and (device := REJECTED_DEVICE_PATTERN.search(reason)):
         return _explain_rejected_device(reader, single, node, join_present(*device.groups()))
     if containers and LXC_FAILURE_PATTERN.search(reason):
@@ -187,6 +198,21 @@ def _explain_rejected_device(
     )
 
 
+def _parse_missing_content_type(reason: str) -> str:
+    """Return the content type that a storage lacked, or "" if the error has another cause."""
+    match = CONTENT_TYPE_PATTERN.search(reason)
+    return (match[1] or "rootdir") if match else ""
+
+
+def _advise_on_content_type(content_type: str) -> str:
+    """Only a VM's disk can be moved: Proxmox moves no ISO, and must mount a container's volume."""
+    label = quote(CONTENT_TYPE_LABELS.get(content_type, content_type))
+    advice = f"In Datacenter > Storage, check that the storage's Content setting includes {label}"
+    if content_type == "images":
+        advice += ", or move the disk to a storage with that content type"
+    return f"{advice}."
+
+
 def _explain_affected_volumes(reader: ClusterReader, machine: Machine | None, reason: str) -> str:
     """Name the disks and ISOs that an error about a volume or a storage concerns."""
     names = re.findall(r"(?:volume|storage) '([^']+)'", reason)
@@ -197,6 +223,8 @@ def _explain_affected_volumes(reader: ClusterReader, machine: Machine | None, re
         if volume.kind is not VolumeKind.UNUSED
         and (volume.name in names or volume.storage in names)
     ]
+    if content_type := _parse_missing_content_type(reason):  # a storage can hold disks and ISOs
+        volumes = [v for v in volumes if (":iso/" in v.name) == (content_type == "iso")]
     labels = join_truncated(f"{volume.kind.value} {volume.option}" for volume in volumes)
     is_iso = ":iso/" in reason or {volume.kind for volume in volumes} == {VolumeKind.ISO}
     return join_present(
@@ -221,10 +249,10 @@ def _describe_vm_using_device(vm_id: int, resources: list[ResourceRow]) -> str:
 def _explain_recovered_storage(reader: ClusterReader, node: str, reason: str) -> str:
     """Say that the storage named in the error message `reason` is active again.
 
-    Returns "" if the message names no storage, or if the storage is not active.
+    Returns "" unless the message means that the storage was unavailable, and it is active now.
     """
     match = STORAGE_NAME_PATTERN.search(reason)
-    if not match:
+    if not match or not UNAVAILABLE_STORAGE_PATTERN.search(reason):
         return ""
     storage = match[1]
     is_active = probe_active(reader, node, storage)

@@ -45,6 +45,73 @@ def test_a_failed_start_says_what_it_concerns_or_where_to_look(ask, error, advic
     assert warning.endswith(f'". {advice}')
 
 
+@pytest.mark.parametrize(
+    "error",
+    [
+        "storage 'local' is not online",
+        "storage 'local' is disabled",
+        "storage 'local' does not exist",
+        "storage 'local' is not available on node 'pve1'",
+        "unable to activate storage 'local' - directory '/var/lib/vz' does not exist",
+        "could not activate storage 'local', zfs error: cannot import 'a': no such pool available",
+        (
+            "connection check for storage 'local' failed - session setup failed: "
+            "NT_STATUS_LOGON_FAILURE"
+        ),
+    ],
+)
+def test_a_storage_that_was_unavailable_is_now_active(ask, error):
+    (problem,) = ask(add_task_at(0, "qmstart", 102, status=error)).data["attention"]
+    assert problem.endswith('Storage "local" is now active on pve1.')
+
+
+def test_another_error_about_a_storage_does_not_look_fixed(ask):
+    error = "unable to allocate an image name for VM 102 in storage 'local'"
+    (problem,) = ask(add_task_at(0, "qmstart", 102, status=error)).data["attention"]
+    assert error in problem
+    assert "now active" not in problem
+
+
+CHECK_CONTENT = "In Datacenter > Storage, check that the storage's Content setting includes"
+
+
+@pytest.mark.parametrize(
+    ("content_type", "advice"),
+    [
+        (
+            "images",
+            (
+                f'This concerns its disk scsi0. {CHECK_CONTENT} "Disk image", or move the disk to a '
+                "storage with that content type."
+            ),
+        ),
+        (
+            "iso",
+            (
+                "This concerns its ISO ide2. Eject the ISO if it is not needed. "
+                f'{CHECK_CONTENT} "ISO image".'
+            ),
+        ),
+    ],
+)
+def test_a_missing_content_type_concerns_only_the_volumes_of_that_type(ask, content_type, advice):
+    volumes = {"scsi0": "local:102/a.qcow2,size=8G", "ide2": "local:iso/b.iso,media=cdrom"}
+    error = f"storage 'local' does not support content-type '{content_type}'"
+    answer = ask(
+        set_response("/nodes/pve1/qemu/102/config", volumes),
+        add_task_at(0, "qmstart", 102, status=error),
+    )
+    (problem,) = answer.data["attention"]
+    assert problem.endswith(f'". {advice}')
+
+
+@pytest.mark.parametrize("storage", ["local", "lxc-data"])
+def test_a_containers_volume_cannot_be_moved_without_the_content_type(ask, storage):
+    error = f"storage '{storage}' does not support containers"
+    (problem,) = ask(add_task_at(0, "vzstart", 201, status=error)).data["attention"]
+    assert problem.endswith(f'{CHECK_CONTENT} "Container".')
+
+
 @pytest.mark.parametrize("is_cause", [True, False])
 def test_a_missing_cpu_feature_is_named_if_it_made_the_start_fail(ask, is_cause):
     status = "start failed: QEMU exited with code 1"
