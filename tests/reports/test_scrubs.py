@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import set_response, set_row, set_vm_disks
+from tests.support.overrides import set_response, set_row, set_storage, set_vm_disks
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.shared_pools import replay_pools
 from tests.support.transcripts import run_scenario
@@ -53,10 +53,10 @@ def test_a_running_scrub_says_how_far_it_is(ask):
     assert f'ZFS pool "tank" on pve1: "{start}". The scan is 4.00% done.' in answer.data["notes"]
 
 
-def set_scans(*pools, scan=RUNNING_SCRUB):
+def set_scans(*pools, scan=RUNNING_SCRUB, node="pve"):
     for pool in pools:
-        yield set_row("/nodes/pve/disks/zfs", "name", pool, health="ONLINE")
-        yield set_response(f"/nodes/pve/disks/zfs/{pool}", {"scan": scan})
+        yield set_row(f"/nodes/{node}/disks/zfs", "name", pool, health="ONLINE")
+        yield set_response(f"/nodes/{node}/disks/zfs/{pool}", {"scan": scan})
 
 
 def list_scans(answer, section):
@@ -120,3 +120,23 @@ def test_a_stopped_guest_in_the_list_does_not_hide_the_scan_of_a_running_one(mon
     answer = replay_pools(monkeypatch, *set_scans("tank"), name="101 102")
     assert [row["status"] for row in answer.data["machines"]] == ["running", "stopped"]
     assert len(list_scans(answer, "Load")) == 1
+
+
+def test_a_guest_does_not_get_the_scan_of_another_nodes_pool_with_the_same_name(ask):
+    answer = ask(
+        set_row("/storage", "storage", "local", type="zfspool", pool="tank"),
+        set_storage("local", node="pve1", type="zfspool"),
+        *set_scans("tank", node="pve1"),
+        *set_scans("tank", node="pve2"),
+        set_vm_disks("qemu/300", "shared-lvm", node="pve2"),
+        tool="list_machines",
+        name="100 300",
+    )
+    assert list_scans(answer, "Load") == [
+        f'ZFS pool "tank" on pve1: "scrub in progress {SINCE}". The scan is 4.00% done.'
+    ]
+
+
+def test_a_nodes_list_has_the_scan_of_a_pool_that_no_guest_uses(monkeypatch):
+    (line,) = list_scans(replay_pools(monkeypatch, *set_scans("spare"), node="pve"), "Load")
+    assert line.startswith('ZFS pool "spare" on pve: "scrub in progress')

@@ -2,7 +2,14 @@
 
 import pytest
 
-from tests.support.overrides import set_machine, set_resource, set_response, set_row, set_storage
+from tests.support.overrides import (
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+    set_storage,
+    set_vm_disks,
+)
 from tests.support.periods import list_section
 from tests.support.shared_pools import allocate, grow_nightly, replay_pools
 from tests.support.storage_series import GIB, replay_host, set_history
@@ -12,8 +19,9 @@ DISK = "local-lvm:vm-100-disk-0,size=100G"
 FULL_METADATA = {"metadata_size": 100, "metadata_used": 80}
 
 
-def fill(storage="local-lvm", percent=92):
-    return set_storage(storage, total=100 * GIB, used=percent * GIB, avail=(100 - percent) * GIB)
+def fill(storage="local-lvm", percent=92, **fields):
+    size = {"total": 100 * GIB, "used": percent * GIB, "avail": (100 - percent) * GIB}
+    return set_storage(storage, **size, **fields)
 
 
 def configure(vm_id=100, **options):
@@ -89,6 +97,10 @@ OMITTING_STATES = {
     ],
     "no space left": [fill(percent=100)],
     "still paused after space was added": [set_resource("qemu/100", status="io-error")],
+    "one of two VMs is paused": [
+        configure(101, scsi0="local-lvm:vm-101-disk-0,size=8G"),
+        set_resource("qemu/101", status="io-error"),
+    ],
     "nearly full metadata": [set_row(THIN_POOLS, "lv", "data", **FULL_METADATA)],
     "nearly full metadata of an untraced pool": [
         set_row(THIN_POOLS, "lv", "data", **FULL_METADATA),
@@ -101,6 +113,30 @@ OMITTING_STATES = {
 @pytest.mark.parametrize("state", OMITTING_STATES)
 def test_discard_is_left_out_if_it_may_not_help_or_could_do_harm(report, state):
     assert "Discard" not in report(*OMITTING_STATES[state])
+
+
+def test_a_vm_on_another_nodes_storage_of_the_same_name_is_not_named(ask):
+    answer = ask(
+        fill("local", node="pve1", type="lvmthin"),
+        set_row("/nodes/pve1/disks/lvmthin", "lv", "data", metadata_size=100, metadata_used=1),
+        set_vm_disks("qemu/300", "local", node="pve2"),
+    )
+    finding = find_finding(answer)
+    assert "Discard is off for disks of VM 100 (web)" in finding
+    assert "VM 300" not in finding
+
+
+def test_discard_is_left_out_if_only_the_fullest_storage_of_a_group_has_run_out(monkeypatch):
+    free = 16 << 20
+    answer = replay_pools(
+        monkeypatch,
+        set_storage("local", total=100 * GIB, used=100 * GIB - free, avail=free),
+        set_storage("local-zfs", total=12 * free, used=11 * free, avail=free),
+        configure(scsi0="local-zfs:vm-100-disk-0,size=100G"),
+    )
+    finding = find_finding(answer)
+    assert finding.index('"local"') < finding.index('"local-zfs"')
+    assert "Discard" not in finding
 
 
 def test_another_pools_metadata_does_not_matter(report):
