@@ -42,6 +42,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,
     fetch_backup_details,
     fetch_retention_details,
+    machine_details.fetch_cpu_emulation_note,
     machine_details.fetch_node_load,
     machine_details.fetch_file_cache_note,
     machine_details.fetch_guest_details,

@@ -1,4 +1,4 @@
-"""Test what a lookup says about file cache, bind mounts, removed storages and hidden tasks."""
+"""Test what a lookup says about file cache, KVM, bind mounts, removed storages and hidden tasks."""
 
 import pytest
 
@@ -15,6 +15,7 @@ from tests.support.scenarios import NOW
 
 SIZE = 4000 << 20
 FILE_CACHE = "can include its file cache"
+EMULATED = "KVM hardware virtualization is off"
 REMOVED_STORAGE = set_vm_disks("qemu/100", "gone")
 
 
@@ -127,3 +128,42 @@ def test_hidden_tasks_are_not_called_forgotten(ask):
     text = look_up(ask, *state, revoke("Sys.Audit"), name="102").text
     assert "Nodes keep only recent tasks" not in text
     assert "the token needs Sys.Audit on /" in text
+
+
+def set_kvm(value, vm_id=100):
+    return set_response(f"/nodes/pve1/qemu/{vm_id}/config?current=1", {"kvm": value})
+
+
+@pytest.mark.parametrize("value", [0, "0"])
+def test_a_running_vm_without_kvm_has_an_emulated_cpu_and_no_problem(ask, value):
+    answer = look_up(ask, set_kvm(value))
+    line = (
+        f"{EMULATED} for VM 100 (web), so its CPU is emulated, which is much slower. With that "
+        "option on, a VM cannot start on a node without hardware virtualization."
+    )
+    assert line in list_section(answer, "Load")
+    assert line in answer.data["notes"]
+    assert not list_section(answer, "Problems")
+
+
+def test_the_vms_without_kvm_share_one_line(ask):
+    text = look_up(ask, set_kvm(0), set_kvm(0, 112), name="100 103 112 200").text
+    assert f"{EMULATED} for VM 100 (web), VM 112 (agentok), so their CPUs are emulated" in text
+
+
+@pytest.mark.parametrize(("current", "pending"), [(0, 1), (1, 0), (None, 0)])
+def test_a_pending_change_of_kvm_does_not_count(ask, current, pending):
+    with_pending_changes = set_response("/nodes/pve1/qemu/100/config", {"kvm": pending})
+    text = look_up(ask, set_kvm(current), with_pending_changes).text
+    assert (EMULATED in text) is (current == 0)
+
+
+def test_a_stopped_vm_without_kvm_gets_no_note(ask):
+    answer = look_up(ask, set_response("/nodes/pve1/qemu/101/config", {"kvm": 0}), name="101")
+    assert answer.data["machines"][0]["status"] == "stopped"
+    assert EMULATED not in answer.text
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "details": True}])
+def test_the_overview_and_a_long_list_do_not_mention_kvm(ask, call):
+    assert EMULATED not in ask(set_kvm(0), **call).text

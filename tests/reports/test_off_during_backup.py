@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import set_resource
+from tests.support.overrides import set_resource, set_response
 from tests.support.periods import list_section, replay_state
 
 STOPPED = "vm-backups/during-stopped"
@@ -27,6 +27,14 @@ def test_the_guest_is_listed_as_off_and_keeps_its_status(monkeypatch, filters):
     assert (row["status"], row["runs_only_for_backup"]) == ("prelaunch", True)
     assert row["stopped_by"] == "shut down by root@pam"
     assert "WARNING" not in answer.text
+
+
+@pytest.mark.parametrize("state", ["prelaunch", "running"])
+def test_the_cpu_is_called_emulated_only_once_the_guest_runs(monkeypatch, state):
+    without_kvm = set_response("/nodes/pve/qemu/103/config?current=1", {"kvm": 0})
+    overrides = without_kvm, set_live_state(103, state)
+    answer = replay_state(monkeypatch, STOPPED, 1, *overrides, tool="list_machines", name="103")
+    assert ("its CPU is emulated" in answer.text) is (state == "running")
 
 
 def test_the_other_filters_still_apply(monkeypatch):

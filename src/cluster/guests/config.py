@@ -162,6 +162,7 @@ class GuestConfig(NamedTuple):
     interfaces: list[Interface]
     has_snapshots: bool
     cpu_limit: float  # in cores, 0 if unlimited
+    has_kvm_disabled: bool
     bind_mounts: list[BindMount]
     has_mount_points: bool  # mp0 and so on, whether volumes, directories or devices
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
@@ -265,6 +266,7 @@ def parse_config(config: Row) -> GuestConfig:
         interfaces=_parse_interfaces(config),
         has_snapshots="parent" in config,
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
+        has_kvm_disabled=parse_int(config.get("kvm")) == 0,
         bind_mounts=_parse_bind_mounts(config, lxc_mounts),
         has_mount_points=any(resource.prefix == "mp" for resource in resources),
         device_options={r.name: r.option for r in resources if r.prefix == "dev"},
