@@ -1,5 +1,6 @@
 """Formatting of numbers, sizes, durations and lists."""
 
+import re
 from collections.abc import Callable, Iterable, Sequence, Sized
 from typing import TypeVar
 
@@ -10,6 +11,7 @@ T = TypeVar("T")
 
 MAX_NAMES = 10
 BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
+RATE_PATTERN = re.compile(r"\d [KMGT]iB/s")  # matches the output of format_rate
 
 
 def join_truncated(names: Iterable[str], separator: str = ", ") -> str:

@@ -41,6 +41,8 @@ NODE_METRICS = {
     "maxdisk": 2,
 }
 GUEST_METRICS = {"cpu": 0.1, "maxcpu": 8, "mem": 2 * GIB, "maxmem": 4 * GIB}
+BOTH_DIRECTIONS = "Each rate is the sum of both directions"
+ONE_DIRECTION = "a peak may count only the larger of the two"
 LAST_HOUR = NOW // HOUR * HOUR
 PEAK_SPAN = (LAST_HOUR - 50 * MINUTE, LAST_HOUR - 10 * MINUTE)
 
@@ -135,6 +137,41 @@ def test_the_overview_of_a_busy_hour_matches_the_golden_file(call_and_track):
 def test_the_machine_lists_of_a_busy_hour_match_the_golden_file(call_and_track):
     call = partial(call_and_track, "list_machines", *BUSY_HOUR_OVERRIDES, since="1h")
     assert_golden_text("usage/machines", f"{call().text}\n\n---\n\n{call(name='pausable').text}\n")
+
+
+def count_in_both_forms(result, phrase):
+    return result.text.count(phrase), " ".join(result.data["notes"]).count(phrase)
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments"),
+    [
+        ("list_infrastructure", {}),
+        ("list_machines", {}),
+        ("list_machines", {"name": "100"}),
+        ("list_machines", {"name": "105"}),  # it was stopped, but its node's peak has a disk rate
+    ],
+)
+def test_an_answer_with_rates_says_once_what_they_add(call_and_track, tool, arguments):
+    result = call_and_track(tool, *BUSY_HOUR_OVERRIDES, since="1h", **arguments)
+    assert count_in_both_forms(result, BOTH_DIRECTIONS) == (1, 1)
+    assert ONE_DIRECTION not in result.text
+
+
+@pytest.mark.parametrize(
+    ("tool", "arguments"), [("list_infrastructure", {}), ("list_machines", {"name": "105"})]
+)
+def test_an_answer_without_rates_does_not_explain_them(call_and_track, tool, arguments):
+    stopped = set_guest_rrd_data("pve1/qemu/105", stopped_episode(0))
+    result = call_and_track(tool, stopped, since="1h", **arguments)
+    assert "iB/s" not in result.text
+    assert count_in_both_forms(result, BOTH_DIRECTIONS) == (0, 0)
+
+
+def test_a_peak_from_coarse_data_may_count_only_one_direction(call_and_track):
+    week = set_coarse_rrd_data(set_node_rrd_data, "pve1")
+    result = call_and_track("list_infrastructure", *week, since="6d")
+    assert count_in_both_forms(result, ONE_DIRECTION) == (1, 1)
 
 
 def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_and_track):
