@@ -7,6 +7,13 @@ the same. Of a container, the API reports only the root disk.
 The advice on room to grow gives the sizes of the file systems and disks, and replaces the note on
 coverage. It skips `/boot`, `/boot/efi` and `/efi`. It also skips a file system that has 80 to 100%
 of any virtual disk's size, which probably fills that disk already.
+
+Known limits:
+
+- That advice can be missing if the VM has a much larger data disk, or if one of two equal disks was
+  enlarged.
+- ZFS on up to three quarters of a VM's disk space gets no note. Passed-through disks count for that
+  space, except with `shared=1` or on a PCI or USB device, such as a controller.
 """
 
 from collections.abc import Iterator

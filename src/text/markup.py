@@ -1,4 +1,7 @@
-"""Remove the decoration from Markdown with embedded HTML, as in a machine's notes."""
+"""Remove the decoration from Markdown with embedded HTML, as in a machine's notes.
+
+The decoration is images, comments, scripts, styles, and HTML's layout and emphasis tags.
+"""
 
 import re
 from html import unescape

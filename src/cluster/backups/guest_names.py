@@ -4,6 +4,8 @@ Two endpoints about backups read the guests' configurations from the cluster fil
 node (API2/Backup.pm and API2/Cluster/BackupInfo.pm). Each request occupies one of pvedaemon's three
 workers, so they are sent one at a time. A failure leaves names unknown, and is no gap. So
 does a token that cannot see the pool by which a job selects a guest.
+
+The lookup needs Sys.Audit on /. It is not made for a node that is grey but not offline.
 """
 
 from dataclasses import replace

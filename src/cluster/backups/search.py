@@ -3,6 +3,9 @@
 The search reads a limited number of logs, newest first. A frequent job can fill that limit, so the
 last batch is chosen by the times at which the jobs were due. A script's backups have no
 schedule, so among many of those, the manual repeat of a failed run can stay unread.
+
+An offline node's logs cannot be read, so a guest that has left that node has no last backup until
+its next one on another node.
 """
 
 import math

@@ -4,6 +4,12 @@ Known limits:
 
 - A forecast knows no retention, so it takes the first weeks of a backup job for lasting growth.
 - Growth that comes less often than once a week gets no date.
+- Thick LVM gets a date only if its usage has risen on at least four of the last six days.
+- A node that is off at night needs about three days to show new growth.
+- A date can stay for three days after the growth has ended, or for a week after the last step of a
+  weekly job to a Backup Server.
+- A day-long copy, a Ceph backfill of over 36 hours, or new VMs on three days or weeks in a row look
+  like growth. One sudden loss can turn a notice into a warning for a day.
 """
 
 import math

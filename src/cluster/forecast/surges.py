@@ -1,4 +1,7 @@
-"""A surge: a storage that will not last another day like each of the last two."""
+"""A surge: a storage that will not last another day like each of the last two.
+
+On Proxmox VE 8, whose RRD data is coarser, a surge can appear some hours late.
+"""
 
 from typing import NamedTuple
 

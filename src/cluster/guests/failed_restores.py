@@ -5,6 +5,10 @@ restore of a container removes the container, or leaves it intact.
 
 A VM is reported only as long as its configuration is bare. A pending change counts only once
 it applies, and a passed-through disk with `shared=1` does not count.
+
+The report ends when the node forgets the failed restore, and pauses during another restore. A
+failed live restore leaves incomplete disks instead, so it is reported only for a day, like any
+failed task.
 """
 
 from collections.abc import Iterable

@@ -6,6 +6,16 @@ either. Nor is an old report alone, because its time is by the node's clock, whi
 
 RRD data is read only for the VMs without a recent report or disk request, two at a time and for 3 s
 in total. If some of it cannot be read, "Not checked" says so.
+
+Known limits:
+
+- A live migration can end a warning, because QEMU does not transfer the time of the last report.
+- A working VM that sends no traffic looks frozen if it has no disk I/O and its node's clock is 5
+  minutes behind the clock at PROXMOX_URL. It also does if Windows' balloon service hangs, and its
+  disk is passed through as a PCI or USB device.
+- A shutdown or reboot that a VM does not obey also says that it may be frozen, but nothing is
+  refused or forced because of that. The shutdown of an HA-managed VM says only that HA will force
+  it off.
 """
 
 from collections.abc import Iterable

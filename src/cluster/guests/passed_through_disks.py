@@ -8,6 +8,8 @@ bays of a USB enclosure can have one serial number: a guest with a path for ever
 No guest "may have" a disk that is traced to another guest. `rules/disks` also drops that guess for
 a disk that the node has mounted whole, or uses for ZFS, an LVM storage, its boot volume group or
 Ceph.
+
+A disk is not traced through a USB port, the option `args` or `shared=1`.
 """
 
 import re

@@ -15,6 +15,9 @@ Known limits:
   start is no longer listed, or a request through `ha-manager` or the HA panel, which leave no task.
 - A late takeover needs the new node's tasks to reach back to the stop. If another node's do not, it
   counts only within an hour of the new node's boot.
+- After a shutdown of the whole cluster, HA takes over the machines of a node that returns late.
+  That is recognised only once the node is back, and not for a machine that was stopped before its
+  node began to shut down, as by a UPS script.
 """
 
 from ...models import Machine

@@ -1,4 +1,9 @@
-"""When nodes were down: from a shutdown, a crash or a power failure until the next boot."""
+"""When nodes were down: from a shutdown, a crash or a power failure until the next boot.
+
+The cluster lists only the last 25 tasks of an offline node, and none after a restart of
+pve-cluster. Without them, a shutdown counts as a loss of the node, the last contact can be dated
+too early, and the events omit the outage.
+"""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

@@ -1,4 +1,7 @@
-"""Whether a running task explains why a machine is off."""
+"""Whether a running task explains why a machine is off.
+
+A stopped VM whose QEMU runs only for a backup counts as off only if the backup's log can be read.
+"""
 
 import math
 

@@ -1,4 +1,12 @@
-"""When and why machines stopped, and when nodes went down without a shutdown."""
+"""When and why machines stopped, and when nodes went down without a shutdown.
+
+A VM was "shut down by a stop mode backup" if the backup stopped it and failed to start it, and RRD
+data shows no later run. Without tasks that prove this, as for a container, it is known only that
+such a backup ran at about that time.
+
+If a node has forgotten a machine's start, the crash that followed is found only while the machine
+is still off.
+"""
 
 import math
 import re

@@ -3,6 +3,14 @@
 HA chooses a node by its rules and load, and never looks at storages or replicas
 (`select_service_node` in pve-ha-manager). If the machine then cannot start, it stays on that node
 in HA state error, also after its old node is back.
+
+Known limits:
+
+- Only attached disks are judged, including EFI and TPM disks.
+- With a node affinity rule, only the nodes that HA would try first count.
+- A machine is skipped if it is stopped, in HA state error, or on a node that does not respond.
+- The overview checks at most MAX_CONFIG_LOOKUPS machines, and can take an hour to notice a
+  machine's first local disk.
 """
 
 from operator import attrgetter

@@ -1,4 +1,8 @@
-"""The status of nodes, and whether they respond."""
+"""The status of nodes, and whether they respond.
+
+A stopped pvedaemon is recognised only after two refused requests. It can be missed for 30 s, and
+while the gate withholds requests.
+"""
 
 from collections.abc import Collection
 

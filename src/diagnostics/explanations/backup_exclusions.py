@@ -1,4 +1,7 @@
-"""Describe the volumes and bind mounts that backup jobs exclude."""
+"""Describe the volumes and bind mounts that backup jobs exclude.
+
+A bind mount is always reported as excluded, even if other software backs it up.
+"""
 
 from ...cluster.backups.included_volumes import ExcludedVolume
 from ...cluster.guests.config import fetch_optional_configs, parse_disk_size, parse_mount_path

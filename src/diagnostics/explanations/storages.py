@@ -1,4 +1,7 @@
-"""Descriptions of problems with the storages that machines use."""
+"""Descriptions of problems with the storages that machines use.
+
+Only a token with Datastore.Audit on /storage is told that a disk's storage was removed.
+"""
 
 import math
 from collections.abc import Collection, Sequence

@@ -1,4 +1,14 @@
-"""What the log of a successful start or shutdown says that its exit status does not."""
+"""What the log of a successful start or shutdown says that its exit status does not.
+
+A shutdown that kills its VM still ends with OK. Two answers look for such kills:
+
+- A list of up to 3 machines reads each VM's last shutdown. With a period, it reads each VM's
+  longest successful shutdown in the period, and its last one if that is in the period.
+- The overview of a period reads up to ten successful shutdowns of 60 s or more. It misses a kill
+  after a shorter timeout, such as `down=30` in the VM's option `startup`.
+
+Both miss containers, and a paused VM that Proxmox stops at once.
+"""
 
 from collections.abc import Iterable, Iterator
 

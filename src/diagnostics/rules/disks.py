@@ -1,6 +1,9 @@
 """Report physical disks that are failing or worn out.
 
 If a storage cannot be traced to its disks, a failing disk of its node "may concern" it.
+
+Software RAID is listed as not checked only if Proxmox calls a disk `linux_raid_member`, which a
+boot partition can prevent.
 """
 
 from collections.abc import Iterator

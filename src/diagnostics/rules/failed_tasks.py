@@ -1,4 +1,8 @@
-"""Report failed tasks, such as migrations and snapshots, and starts that do not finish."""
+"""Report failed tasks, such as migrations and snapshots, and starts that do not finish.
+
+A failed migration is reported for a day, or until the next attempt begins. After
+MIN_PERSISTENT_FAILURES failures in a row, the warning stays during further attempts.
+"""
 
 from collections.abc import Iterator
 from itertools import groupby, takewhile

@@ -2,6 +2,24 @@
 
 Such a storage can look fine by day, so only the backup's log shows the problem. This check is for
 list_storage. The other lists report every failed backup, in `backups`.
+
+During the warning, the storage and those that share its space show no date beyond 30 days, and no
+steady or falling trend, also in `get_storage_status`. The warning ends with the next result for the
+same machine and storage. It also ends after a day if no job is enabled, or if the backup was manual
+(including Run now) and a job has since been due twice.
+
+Known limits:
+
+- A failure may not appear until its whole task has ended.
+- It is missed if the log does not show that the target was full, as with `Broken pipe` alone,
+  QEMU's `err -28`, tar's `Wrote only`, or a bare `Error: No space left on device` or `Error: Disk
+  quota exceeded` in a container's backup to a Backup Server.
+- It is missed if the log does not name the storage, as with `--dumpdir` or a default `storage` in
+  /etc/vzdump.conf.
+- It is missed if the node is offline or has forgotten the task, or the log is too old to be
+  searched.
+- A lack of space in `tmpdir` or for a snapshot is not blamed on the target. A hook script's lack of
+  space can be, if something else then fails the backup.
 """
 
 from collections.abc import Iterator

@@ -2,6 +2,13 @@
 
 A storage is judged once it is half full, or once its ZFS pool or Ceph's OSDs are. The storages that
 share its space belong to the same shortage, however little they hold.
+
+Known limits:
+
+- On a ZFS root without a ZFS storage such as `local-zfs`, a shortage can omit the root disk until
+  less than a day is left.
+- A machine's details can lack the forecast for a storage that holds no guest disks, even if it is
+  `local` on the root disk.
 """
 
 from collections.abc import Iterator
