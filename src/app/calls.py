@@ -31,9 +31,9 @@ INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
     "was a start, stop or reboot, the outcome is unknown: check the machine before trying again."
 )
-POSITIONAL_FORCE_ERROR = (
-    "Nothing was sent to Proxmox: force must be a keyword argument. Write force=True to cut the "
-    "power, or leave it out to shut the machine down."
+FORCE_ERROR = (
+    "Nothing was sent to Proxmox: force must be True or False, and a keyword argument. Write "
+    "force=True to cut the power, or leave it out to shut the machine down."
 )
 # The SDK raises this as a plain ValueError for the context that `mcp.call_tool` creates.
 NO_REQUEST_ERROR = "Context is not available outside of a request"
@@ -83,10 +83,15 @@ async def run_power_tool(
         cancelled.set()  # the thread outlives a cancelled call, and must not send anything more
 
 
-def refuse_positional_force(ctx: object) -> None:
-    """Raise ToolError if stop_machine got a value such as True in the place of its context."""
-    if ctx is not None and not hasattr(ctx, "report_progress"):
-        raise ToolError(POSITIONAL_FORCE_ERROR)
+def validate_force(ctx: object, force: object) -> None:
+    """Check the arguments of stop_machine, which nothing else validates in a direct call.
+
+    Raises ToolError for a value such as True in the place of the context, and for a `force` such as
+    "false", which Python takes for true.
+    """
+    is_context = ctx is None or hasattr(ctx, "report_progress")
+    if not is_context or force not in (True, False, None):
+        raise ToolError(FORCE_ERROR)
 
 
 def _call_and_render(call: Callable[[ProxmoxClient], ToolResult]) -> RenderedResult:

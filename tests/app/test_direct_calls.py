@@ -104,6 +104,13 @@ def test_force_in_third_place_is_refused(proxmox, force):
     assert not proxmox.options  # no client was created
 
 
+def test_a_string_as_force_does_not_cut_the_power(proxmox):
+    prepare_action(proxmox, "stop")
+    with pytest.raises(ToolError, match="force must be True or False"):
+        asyncio.run(server.stop_machine(100, "pve1", force="false"))
+    assert proxmox.posts == []
+
+
 @pytest.mark.parametrize(
     ("tool", "arguments", "message"),
     [
