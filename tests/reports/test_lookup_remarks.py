@@ -138,8 +138,8 @@ def set_kvm(value, vm_id=100):
 def test_a_running_vm_without_kvm_has_an_emulated_cpu_and_no_problem(ask, value):
     answer = look_up(ask, set_kvm(value))
     line = (
-        f"{EMULATED} for VM 100 (web), so its CPU is emulated, which is much slower. With that "
-        "option on, a VM cannot start on a node without hardware virtualization."
+        f"{EMULATED} for VM 100 (web), so its CPU is emulated, which is much slower. With KVM "
+        "on, a VM cannot start on a node without hardware virtualization."
     )
     assert line in list_section(answer, "Load")
     assert line in answer.data["notes"]

@@ -7,8 +7,8 @@ from ...text.formatting import RATE_PATTERN
 from ...text.times import MINUTE
 
 RATE_NOTE = (
-    "Each rate is the sum of both directions: incoming plus outgoing for network, and reads plus "
-    "writes for disk."
+    "Network rates add both directions (incoming plus outgoing), and so do disk rates (reads plus "
+    "writes)."
 )
 # Coarse RRD rows have one maximum for each direction. These may be from different minutes, so
 # usage/records takes the larger one instead of their sum.

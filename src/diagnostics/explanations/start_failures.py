@@ -28,7 +28,9 @@ UNAVAILABLE_STORAGE_PATTERN = re.compile(
     r"storage '[\w.-]+' (is not online|is disabled|is not available on node|does not exist)"
     r"|(activate|connection check for) storage '"
 )
-# From check_volume_storage_type in qemu-server, and __mountpoint_mount in pve-container.
+# qemu-server writes "content-type 'images'", and pve-container "content type 'rootdir'" or "does
+# not support containers". LXC shows the pre-start hook's errors only in its debug output, so such a
+# container usually gets the advice for a failure of LXC.
 CONTENT_TYPE_PATTERN = re.compile(r"content[- ]type '(\w+)'|does not support containers")
 CONTENT_TYPE_LABELS = {"images": "Disk image", "iso": "ISO image", "rootdir": "Container"}
 # Failures of LXC itself, of which only its debug log has all details.
@@ -209,7 +211,7 @@ def _advise_on_content_type(content_type: str) -> str:
     label = quote(CONTENT_TYPE_LABELS.get(content_type, content_type))
     advice = f"In Datacenter > Storage, check that the storage's Content setting includes {label}"
     if content_type == "images":
-        advice += ", or move the disk to a storage with that content type"
+        advice += ", or move the volume to a storage with that content type"
     return f"{advice}."
 
 

@@ -81,8 +81,8 @@ CHECK_CONTENT = "In Datacenter > Storage, check that the storage's Content setti
         (
             "images",
             (
-                f'This concerns its disk scsi0. {CHECK_CONTENT} "Disk image", or move the disk to '
-                "a storage with that content type."
+                f'This concerns its disk scsi0. {CHECK_CONTENT} "Disk image", or move the volume '
+                "to a storage with that content type."
             ),
         ),
         (

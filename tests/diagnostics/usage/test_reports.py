@@ -41,7 +41,7 @@ NODE_METRICS = {
     "maxdisk": 2,
 }
 GUEST_METRICS = {"cpu": 0.1, "maxcpu": 8, "mem": 2 * GIB, "maxmem": 4 * GIB}
-BOTH_DIRECTIONS = "Each rate is the sum of both directions"
+BOTH_DIRECTIONS = "Network rates add both directions"
 ONE_DIRECTION = "a peak may count only the larger of the two"
 LAST_HOUR = NOW // HOUR * HOUR
 PEAK_SPAN = (LAST_HOUR - 50 * MINUTE, LAST_HOUR - 10 * MINUTE)
