@@ -1,4 +1,8 @@
-"""Fetch data from inside guests: IP addresses and, for VMs, file system usage."""
+"""Fetch data from inside guests: IP addresses and, for VMs, file system usage.
+
+CDs, read-only images such as snaps, FreeBSD's pseudo file systems, and Windows volumes without a
+drive letter or mount point are ignored.
+"""
 
 import re
 from collections.abc import Iterable

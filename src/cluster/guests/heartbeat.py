@@ -9,7 +9,8 @@ in total. If some of it cannot be read, "Not checked" says so.
 
 Known limits:
 
-- A live migration can end a warning, because QEMU does not transfer the time of the last report.
+- A reset ends a warning. So can a live migration, because QEMU does not transfer the time of the
+  last report.
 - A working VM that sends no traffic looks frozen if it has no disk I/O and its node's clock is 5
   minutes behind the clock at PROXMOX_URL. It also does if Windows' balloon service hangs, and its
   disk is passed through as a PCI or USB device.

@@ -1,7 +1,8 @@
 """Which starts were HA's own reaction to a failure.
 
 HA runs its tasks as root@pam, so they look like an administrator's. Only the first line of a task's
-log tells them apart.
+log tells them apart. A restart or recovery can be missed if the machine's previous start is no
+longer on record.
 """
 
 import math

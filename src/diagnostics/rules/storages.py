@@ -9,9 +9,9 @@
   finding gives only the usage and the next step.
 
 From 85%, a ZFS pool's finding includes the findings and forecasts of its storages, and takes the
-highest severity. A storage can be fuller than its pool, because it also counts reservations and
-quotas. A forecast for a pool's root dataset also appears for the containers that bind-mount the
-pool.
+highest severity. A storage can be fuller than its pool, because of reservations, quotas or a
+special vdev. A forecast for a pool's root dataset also appears for the containers that bind-mount
+the pool.
 """
 
 from collections import defaultdict

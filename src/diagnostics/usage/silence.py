@@ -4,9 +4,9 @@ The silence must have more rows than all of the period's silences before the VM'
 After a gap in the data, it counts from the end of that gap. Time in which the VM was off does not
 count. Coarse rows can drop a short boot, which leaves no activity before the silence.
 
-The silence must continue to the last measurement, which in a long period can be hours or, on
-Proxmox VE 8, days old. A healthy router can look silent, because Proxmox does not measure the I/O
-of passed-through PCI or USB devices.
+Containers are not checked. The silence must continue to the last measurement, which in a long
+period can be hours or, on Proxmox VE 8, days old. A healthy router can look silent, because Proxmox
+does not measure the I/O of passed-through PCI or USB devices.
 """
 
 from ...models import Silence
