@@ -12,7 +12,7 @@ RATE_NOTE = (
 )
 # Coarse RRD rows have one maximum for each direction. These may be from different minutes, so
 # usage/records takes the larger one instead of their sum.
-COARSE_PEAK_NOTE = "At this period's resolution, a peak may count only the larger of the two."
+COARSE_PEAK_NOTE = "At this period's resolution, a peak may count only the busier direction."
 
 
 def describe_rates(

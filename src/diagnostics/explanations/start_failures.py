@@ -207,7 +207,7 @@ def _parse_missing_content_type(reason: str) -> str:
 
 
 def _advise_on_content_type(content_type: str) -> str:
-    """Only a VM's disk can be moved: Proxmox moves no ISO, and must mount a container's volume."""
+    """Proxmox cannot move an ISO, nor a container's volume that it refuses to mount."""
     label = quote(CONTENT_TYPE_LABELS.get(content_type, content_type))
     advice = f"In Datacenter > Storage, check that the storage's Content setting includes {label}"
     if content_type == "images":

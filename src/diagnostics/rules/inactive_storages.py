@@ -1,8 +1,8 @@
 """Report storages that are inactive, and the machines that use them.
 
 A report that a disk blocks LVM can be wrong, because a NAS or Backup Server that is off can look
-the same. That state exists since pve-storage 9.1.20, which every node with Proxmox VE 9.2 or later
-is assumed to have.
+the same. The report applies only from pve-storage 9.1.20 on, which every node with Proxmox VE 9.2
+or later is assumed to have.
 """
 
 from collections.abc import Iterator

@@ -42,7 +42,7 @@ NODE_METRICS = {
 }
 GUEST_METRICS = {"cpu": 0.1, "maxcpu": 8, "mem": 2 * GIB, "maxmem": 4 * GIB}
 BOTH_DIRECTIONS = "Network rates add both directions"
-ONE_DIRECTION = "a peak may count only the larger of the two"
+ONE_DIRECTION = "a peak may count only the busier direction"
 LAST_HOUR = NOW // HOUR * HOUR
 PEAK_SPAN = (LAST_HOUR - 50 * MINUTE, LAST_HOUR - 10 * MINUTE)
 
