@@ -87,7 +87,7 @@ def validate_force(ctx: object, force: object) -> None:
     """Check the arguments of stop_machine, which nothing else validates in a direct call.
 
     Raises ToolError for a value such as True in the place of the context, and for a `force` such as
-    "false", which Python takes for true.
+    "false", which is truthy.
     """
     is_context = ctx is None or hasattr(ctx, "report_progress")
     if not is_context or force not in (True, False, None):

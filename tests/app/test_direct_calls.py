@@ -104,6 +104,13 @@ def test_force_in_third_place_is_refused(proxmox, force):
     assert not proxmox.options  # no client was created
 
 
+@pytest.mark.parametrize(("force", "action"), [(None, "shutdown"), (0, "shutdown"), (1, "stop")])
+def test_force_can_still_be_none_or_an_integer(proxmox, force, action):
+    prepare_action(proxmox, action)
+    asyncio.run(server.stop_machine(100, "pve1", None, force))
+    assert proxmox.posts == [f"{VM}/status/{action}"]
+
+
 def test_a_string_as_force_does_not_cut_the_power(proxmox):
     prepare_action(proxmox, "stop")
     with pytest.raises(ToolError, match="force must be True or False"):

@@ -19,12 +19,9 @@ def describe_rates(
     usages: Iterable[Usage | None], lines: Iterable[str], resolution: int | None
 ) -> list[str]:
     """Return one note if any of an answer's usage figures or lines has a rate."""
-    averages = (
-        average
-        for usage in filter(None, usages)
-        for average in (usage.network_average, usage.disk_average)
-    )
-    if all(average is None for average in averages) and not any(map(RATE_PATTERN.search, lines)):
+    # Proxmox records network traffic for every running machine, even one without a network device.
+    has_usage_rate = any(usage and usage.network_average is not None for usage in usages)
+    if not (has_usage_rate or any(map(RATE_PATTERN.search, lines))):
         return []
     is_coarse = resolution and resolution > MINUTE
     return [f"{RATE_NOTE} {COARSE_PEAK_NOTE}" if is_coarse else RATE_NOTE]

@@ -28,10 +28,12 @@ UNAVAILABLE_STORAGE_PATTERN = re.compile(
     r"storage '[\w.-]+' (is not online|is disabled|is not available on node|does not exist)"
     r"|(activate|connection check for) storage '"
 )
-# qemu-server writes "content-type 'images'", and pve-container "content type 'rootdir'" or "does
-# not support containers". LXC shows the pre-start hook's errors only in its debug output, so such a
-# container usually gets the advice for a failure of LXC.
-CONTENT_TYPE_PATTERN = re.compile(r"content[- ]type '(\w+)'|does not support containers")
+# The first message is from qemu-server, and the others from pve-container. LXC shows the errors of
+# the pre-start hook only in its debug output, so a container usually gets the advice for LXC.
+CONTENT_TYPE_PATTERN = re.compile(
+    r"does not support content-type '(\w+)'|does not support containers"
+    r"|content type 'rootdir' is not available"
+)
 CONTENT_TYPE_LABELS = {"images": "Disk image", "iso": "ISO image", "rootdir": "Container"}
 # Failures of LXC itself, of which only its debug log has all details.
 LXC_FAILURE_PATTERN = re.compile(

@@ -1,6 +1,6 @@
 """Descriptions of problems with the storages that machines use.
 
-Only a token with Datastore.Audit on /storage is told that a disk's storage was removed.
+Detecting that a disk's storage was removed requires Datastore.Audit on /storage.
 """
 
 import math

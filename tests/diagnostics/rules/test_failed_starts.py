@@ -105,9 +105,37 @@ def test_a_missing_content_type_concerns_only_the_volumes_of_that_type(ask, cont
     assert problem.endswith(f'". {advice}')
 
 
-@pytest.mark.parametrize("storage", ["local", "lxc-data"])
-def test_a_containers_volume_cannot_be_moved_without_the_content_type(ask, storage):
-    error = f"storage '{storage}' does not support containers"
+@pytest.mark.parametrize(
+    ("volume", "content_type", "label"),
+    [("local:iso/cloud.img", "iso", "ISO image"), ("local:import/cloud.qcow2", "import", "import")],
+)
+def test_an_uploaded_image_that_is_attached_as_a_disk_is_named(ask, volume, content_type, label):
+    error = f"storage 'local' does not support content-type '{content_type}'"
+    answer = ask(
+        set_response("/nodes/pve1/qemu/102/config", {"scsi0": volume}),
+        add_task_at(0, "qmstart", 102, status=error),
+    )
+    (problem,) = answer.data["attention"]
+    assert problem.endswith(f'This concerns its disk scsi0. {CHECK_CONTENT} "{label}".')
+
+
+def test_a_warning_about_storage_cfg_is_no_missing_content_type(ask):
+    status = "hookscript error for 102 on pre-start: command 'hook.sh' failed: exit code 1"
+    log = ["storage does not support content type 'iso'", f"TASK ERROR: {status}"]
+    (problem,) = ask(add_task_at(0, "qmstart", 102, status=status, log=log)).data["attention"]
+    assert log[0] in problem
+    assert CHECK_CONTENT not in problem
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "storage 'local' does not support containers",
+        "storage 'lxc-data' does not support containers",
+        "content type 'rootdir' is not available or configured on storage 'local'",
+    ],
+)
+def test_a_containers_volume_cannot_be_moved_without_the_content_type(ask, error):
     (problem,) = ask(add_task_at(0, "vzstart", 201, status=error)).data["attention"]
     assert problem.endswith(f'{CHECK_CONTENT} "Container".')
 

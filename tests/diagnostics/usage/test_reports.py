@@ -168,9 +168,20 @@ def test_an_answer_without_rates_does_not_explain_them(call_and_track, tool, arg
     assert count_in_both_forms(result, BOTH_DIRECTIONS) == (0, 0)
 
 
-def test_a_peak_from_coarse_data_may_count_only_one_direction(call_and_track):
-    week = set_coarse_rrd_data(set_node_rrd_data, "pve1")
-    result = call_and_track("list_infrastructure", *week, since="6d")
+def test_a_machines_own_rates_are_explained_even_if_they_are_zero(call_and_track):
+    no_traffic = UsageEpisode(0, NOW + HOUR, {"netin": 0, "netout": 0})
+    result = call_and_track(
+        "list_machines", set_guest_rrd_data("pve1/qemu/100", no_traffic), since="1h", name="100"
+    )
+    assert "network steady at 0 KiB/s" in result.text
+    assert count_in_both_forms(result, BOTH_DIRECTIONS) == (1, 1)
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+def test_a_peak_from_coarse_data_may_count_only_one_direction(call_and_track, tool):
+    node = set_coarse_rrd_data(set_node_rrd_data, "pve1")
+    guest = set_coarse_rrd_data(set_guest_rrd_data, "pve1/qemu/100")
+    result = call_and_track(tool, *node, *guest, since="6d")
     assert count_in_both_forms(result, ONE_DIRECTION) == (1, 1)
 
 
