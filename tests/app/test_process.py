@@ -21,6 +21,7 @@ from src import server
 from tests.support.cluster import Cluster
 from tests.support.mcp_client import Patch
 from tests.support.outcomes import Outcome
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import COMMAND, ROOT, Server, wait_for
 
 StartServer = Callable[..., Server]
@@ -259,4 +260,4 @@ def test_the_server_works_if_stderr_is_closed(
 
 def test_the_timeouts_of_a_server_that_a_test_starts_are_lifted(patience: None) -> None:
     script = "from src import client; print(client.CONNECT_TIMEOUT)"
-    assert subprocess.check_output([sys.executable, "-c", script], cwd=ROOT) == b"3600\n"
+    assert int(subprocess.check_output([sys.executable, "-c", script], cwd=ROOT)) == HANG_TIMEOUT

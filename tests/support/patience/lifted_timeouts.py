@@ -11,7 +11,6 @@ from concurrent.futures import wait
 from types import SimpleNamespace
 
 HANG_TIMEOUT = 300  # seconds until a hanging test fails; no passing test comes close
-NEVER = 3600  # seconds; longer than any test
 
 
 def wait_patiently(futures, timeout):
@@ -20,10 +19,10 @@ def wait_patiently(futures, timeout):
 
 STOPPED_CLOCK = SimpleNamespace(monotonic=lambda: 0.0, time=lambda: 0.0)
 REPLACEMENTS_BY_MODULE = {
-    "src.client": {"CONNECT_TIMEOUT": NEVER, "READ_TIMEOUT": NEVER},
-    "src.power.execute": {"CALL_TIMEOUT": NEVER},
-    "src.power.wait": {"POWER_TIMEOUT": NEVER},
+    "src.client": {"CONNECT_TIMEOUT": HANG_TIMEOUT, "READ_TIMEOUT": HANG_TIMEOUT},
+    "src.power.execute": {"CALL_TIMEOUT": HANG_TIMEOUT},
+    "src.power.wait": {"POWER_TIMEOUT": HANG_TIMEOUT},
     "src.transport.api": {"wait": wait_patiently},  # each wait for a response ends up here
     "src.transport.cache": {"time": STOPPED_CLOCK},  # so that no response expires between calls
-    "src.transport.failover": {"HEAD_START": NEVER},
+    "src.transport.failover": {"HEAD_START": HANG_TIMEOUT},
 }
