@@ -44,7 +44,7 @@ def test_a_bare_pytest_fails_with_one_message():
 @pytest.mark.parametrize(
     ("path", "is_mocked"),
     [
-        ("tests/test_example.py::test_a_node_is_listed", True),
+        ("tests/test_example.py::test_a_vm_starts", True),
         ("tests", False),
         ("tests/app", False),
         ("tests/app/test_check.py", False),
