@@ -42,9 +42,9 @@ class MockProxmox:
 
     Attributes:
         responses: The data by path, or an exception to raise. An entry wins over the response
-            that `add_machine` gives for the same path. A request for an unknown path fails, and
-            the lists name it as not checked.
-        after_post: The responses that change when a POST is sent.
+            that `add_machine` gives for the same path. A request for an unknown path fails, which
+            a tool such as list_machines reports under "Not checked".
+        after_post: Entries that are added to `responses` when a POST is sent.
         posts: The path of each POST.
         options: The arguments that ProxmoxAPI was created with.
     """
