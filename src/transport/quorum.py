@@ -32,7 +32,7 @@ def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
     when a node joins or leaves, so it misses that a QDevice's vote has come or gone.
     """
     reader.prefetch(*QUORUM_ENDPOINTS)
-    is_quorate = _fetch_quorum_from_ha(reader)
+    is_quorate = fetch_quorum_from_ha(reader)
     for row in reader.fetch_list(CLUSTER_STATUS):
         if row.get("type") == "cluster":
             if is_quorate is None:
@@ -45,7 +45,8 @@ def fetch_quorum(reader: ClusterReader) -> tuple[str | None, bool | None]:
     return None, None
 
 
-def _fetch_quorum_from_ha(reader: ClusterReader) -> bool | None:
+def fetch_quorum_from_ha(reader: ClusterReader) -> bool | None:
+    """Whether the cluster has quorum. True on a standalone host, and None if the request fails."""
     for row in reader.fetch_list(HA_STATUS):
         if row.get("type") == "quorum":
             return parse_bool(row.get("quorate"))
