@@ -34,6 +34,11 @@ def has_running_scan(pool: ZfsPool) -> bool:
     return " in progress since " in str(pool.details.get("scan"))
 
 
+def has_running_resilver(pool: ZfsPool) -> bool:
+    """Whether a resilver is running. ZFS marks a disk as resilvering only once it writes to it."""
+    return has_running_scan(pool) and _parse_scan(pool).startswith("resilver")
+
+
 def describe_running_scans(pools: list[ZfsPool]) -> str:
     """Quote running scans in one line. By default, all pools are scrubbed at the same time."""
     pools = sorted(pools, key=_rank)

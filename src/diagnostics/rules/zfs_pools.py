@@ -38,8 +38,12 @@ from ...text.formatting import (
 )
 from ...text.sanitize import quote, sanitize
 from ...transport.values import parse_number
-from ..explanations.boot_disks import RESILVERING_BOOT_DISK_ADVICE, advise_on_boot_disk
-from ..explanations.scrubs import describe_running_scans, has_running_scan
+from ..explanations.boot_disks import (
+    RESILVERING_BOOT_DISK_ADVICE,
+    SUSPECT_BOOT_DISK_ADVICE,
+    advise_on_boot_disk,
+)
+from ..explanations.scrubs import describe_running_scans, has_running_resilver, has_running_scan
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
@@ -47,6 +51,11 @@ ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
+WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")  # checksum errors alone can make a disk DEGRADED
+SHARED_CAUSE_HINT = (
+    "Checksum errors on several disks can come from something shared: memory, controller, cables "
+    "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
+)
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -62,6 +71,7 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
                 _describe_lost_redundancy(pool),
                 _describe_unprotected_disks(pool),
                 _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
+                _may_have_shared_cause(pool) and SHARED_CAUSE_HINT,
                 is_boot_pool and f"Node {pool.node} boots from this pool.",
                 _advise_on_boot_pool(pool) if is_boot_pool else _quote_zfs(pool),
                 separator=" ",
@@ -167,6 +177,28 @@ def _describe_unprotected_disks(pool: ZfsPool) -> str:
     )
 
 
+def _may_have_shared_cause(pool: ZfsPool) -> bool:
+    """Whether several data disks have checksum errors, and nothing else is wrong with any device.
+
+    Another problem can explain the errors, and must not wait: RAIDZ counts a block that it cannot
+    repair on all of its healthy disks.
+    """
+    affected_data_disks = 0
+    for role, device in iter_zfs_devices(pool.details):
+        if _has_only_checksum_errors(device):
+            if not role:
+                affected_data_disks += 1
+        elif _describe_device_problem(device):
+            return False
+    return affected_data_disks >= 2 and not has_running_resilver(pool)
+
+
+def _has_only_checksum_errors(device: DeviceTree) -> bool:
+    counters = [counter for counter in ZFS_ERROR_KINDS if parse_number(device.get(counter))]
+    is_working = device.get("state") in WORKING_ZFS_DISK_STATES and not is_resilvering(device)
+    return is_working and counters == ["cksum"]
+
+
 def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
     action = pool.details.get("action") if with_action else ""
     text = join_present(pool.details.get("status"), action, separator=" ")
@@ -176,7 +208,8 @@ def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
 def _advise_on_boot_pool(pool: ZfsPool) -> str:
     """ZFS's own advice to replace a disk would leave the new disk unbootable."""
     data_disks = [device for role, device in iter_zfs_devices(pool.details) if not role]
-    if pool.details and not any(map(_describe_device_problem, data_disks)):
+    affected_disks = list(filter(_describe_device_problem, data_disks))
+    if pool.details and not affected_disks:
         return _quote_zfs(pool)
     action = str(pool.details.get("action"))
     quotation = _quote_zfs(pool, with_action="replace" not in action.lower())
@@ -184,10 +217,15 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
         advice = RESILVERING_BOOT_DISK_ADVICE
     elif pool.details and not any(iter_redundant_vdevs(pool.details)):
         advice = "Back up the pool's data, and check the disk's SMART values."
+    elif _may_have_shared_cause(pool):  # healthy disks would not prove that the fault is gone
+        advice = SUSPECT_BOOT_DISK_ADVICE
     else:
         repair = ZFS_REPAIR_COMMAND.search(action)
         advice = f"If the disk is healthy, {repair[0]} is enough. " if repair else ""
-        advice += advise_on_boot_disk("a failed disk")
+        if affected_disks and all(map(_has_only_checksum_errors, affected_disks)):
+            advice += SUSPECT_BOOT_DISK_ADVICE
+        else:
+            advice += advise_on_boot_disk("a failed disk")
     return join_present(quotation, advice, separator=" ")
 
 

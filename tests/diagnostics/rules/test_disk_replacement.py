@@ -432,3 +432,105 @@ def test_a_bad_disk_without_redundancy_must_not_be_pulled(find_problem, layout, 
     assert ("BAD-part3 has no mirror or parity, and must not be pulled" in problem) is must_stay
     assert "GOOD" not in problem
     assert "zpool status -v" not in problem  # no file is damaged
+
+
+SHARED_CAUSE = "can come from something shared: memory, controller, cables or power."
+CONDITIONAL_PROCEDURE = (
+    f"If a disk turns out to be faulty, replace it as described under {GUIDE_SECTION}"
+)
+# As in tests/recordings/health/zfs.json
+ADVICE_OF_ZFS = (
+    "Determine if the device needs to be replaced, and clear the errors using 'zpool clear' or "
+    "replace the device with 'zpool replace'."
+)
+
+
+def build_corrupt_disk(serial, state="ONLINE", **fields):
+    return build_disk(serial, state) | {"read": 0, "write": 0, "cksum": 30} | fields
+
+
+def set_details(pool, **fields):
+    return lambda recorded: recorded["before"][f"{POOLS}/{pool}"]["data"].update(fields)
+
+
+@pytest.fixture
+def describe_pool(find_problem):
+    def describe_pool(pool, vdev, scan=None, **sections):
+        details = set_details(pool, action=ADVICE_OF_ZFS, scan=scan)
+        return find_problem(f'ZFS pool "{pool}"', set_layout(pool, vdev, **sections), details)
+
+    return describe_pool
+
+
+CORRUPT_DISKS = build_corrupt_disk("A"), build_corrupt_disk("B")
+CORRUPT_MIRROR = build_vdev("mirror-0", *CORRUPT_DISKS)
+
+
+@pytest.mark.parametrize(
+    "second_disk",
+    [build_corrupt_disk("B"), build_corrupt_disk("B", "DEGRADED", cksum=1.19)],
+    ids=["equal", "degraded with more errors"],
+)
+@pytest.mark.parametrize("pool", ["rpool", "tank"])
+def test_checksum_errors_on_two_disks_may_have_a_shared_cause(describe_pool, pool, second_disk):
+    problem = describe_pool(pool, build_vdev("mirror-0", build_corrupt_disk("A"), second_disk))
+    assert problem.startswith("WARNING")
+    assert f"{SHARED_CAUSE} Unless SMART shows a failing disk, test those parts" in problem
+    assert (CONDITIONAL_PROCEDURE in problem) is (pool == "rpool")
+    assert "a failed disk" not in problem
+    assert "is enough" not in problem
+
+
+def test_checksum_errors_on_one_boot_disk_do_not_mean_that_it_has_failed(describe_pool):
+    problem = describe_pool("rpool", build_vdev("mirror-0", build_corrupt_disk("A"), "ONLINE"))
+    assert f"If the disk is healthy, zpool clear is enough. {CONDITIONAL_PROCEDURE}" in problem
+    assert SHARED_CAUSE not in problem
+
+
+@pytest.mark.parametrize(
+    "third_disk",
+    [
+        build_corrupt_disk("C", "FAULTED"),
+        build_disk("C", "UNAVAIL"),
+        build_disk("C", "DEGRADED"),
+        build_corrupt_disk("C", read=3),
+        build_corrupt_disk("C", write=3),
+    ],
+    ids=["faulted", "missing", "degraded without errors", "read errors", "write errors"],
+)
+def test_a_failing_disk_beside_checksum_errors_is_replaced_without_delay(describe_pool, third_disk):
+    problem = describe_pool("rpool", build_vdev("raidz1-0", *CORRUPT_DISKS, third_disk))
+    assert "Replace a failed disk as described" in problem
+    assert SHARED_CAUSE not in problem
+
+
+def test_checksum_errors_on_a_resilvering_disk_get_no_hint(describe_pool):
+    new_disk = build_corrupt_disk("NEW", msg="(resilvering)")
+    problem = describe_pool("rpool", build_vdev("raidz1-0", *CORRUPT_DISKS, new_disk))
+    assert "Remove no other disk during the resilver" in problem
+    assert SHARED_CAUSE not in problem
+
+
+@pytest.mark.parametrize(
+    ("scan", "has_hint"),
+    [
+        ("resilver in progress since Thu Dec 17 18:56:31 2026", False),
+        ("scrub in progress since Thu Dec 17 18:56:31 2026", True),
+        ("resilvered 18K in 00:00:00 with 0 errors on Thu Dec 17 18:54:52 2026", True),
+    ],
+)
+def test_of_all_scans_only_a_running_resilver_rules_out_the_hint(describe_pool, scan, has_hint):
+    assert (SHARED_CAUSE in describe_pool("tank", CORRUPT_MIRROR, scan)) is has_hint
+
+
+@pytest.mark.parametrize(
+    ("vdev", "cache", "has_hint"),
+    [
+        (build_vdev("mirror-0", CORRUPT_DISKS[0], "ONLINE"), build_corrupt_disk("CACHE"), False),
+        (CORRUPT_MIRROR, build_disk("CACHE", "FAULTED"), False),
+        (CORRUPT_MIRROR, build_corrupt_disk("CACHE"), True),
+    ],
+    ids=["one data disk", "faulted cache", "two data disks"],
+)
+def test_a_cache_device_does_not_count_as_a_second_disk(describe_pool, vdev, cache, has_hint):
+    assert (SHARED_CAUSE in describe_pool("tank", vdev, cache=cache)) is has_hint
