@@ -10,6 +10,7 @@ K = TypeVar("K")
 T = TypeVar("T")
 
 MAX_NAMES = 10
+SHOW_DAYS_FROM = 2 * DAY  # a shorter duration is shown in hours
 BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
 RATE_PATTERN = re.compile(r"\d [KMGT]iB/s")  # matches the output of format_rate
 
@@ -58,7 +59,7 @@ def format_rate(bytes_per_second: float) -> str:
 
 def format_duration(seconds: int) -> str:
     """Format a duration. Examples: 12 days, 28 h, 4 h 10 min, 25 min, 1 min 35 s, 5 s."""
-    if seconds >= 2 * DAY:
+    if seconds >= SHOW_DAYS_FROM:
         return f"{seconds // DAY} days"
     if seconds >= 10 * HOUR:
         return f"{seconds / HOUR:.0f} h"

@@ -7,6 +7,7 @@ from ...cluster.tasks.task import HA_OR_ROOT
 from ...cluster.tasks.task_types import Importance
 from ...text.formatting import (
     MAX_NAMES,
+    SHOW_DAYS_FROM,
     format_duration,
     format_repeat_count,
     join_truncated,
@@ -122,7 +123,8 @@ def _format_interval(seconds: float) -> str:
     for interval, words in PHRASE_BY_INTERVAL.items():
         if abs(seconds - interval) < interval * INTERVAL_PHRASE_TOLERANCE:
             return words
-    return f"every {format_duration(round(seconds / MINUTE) * MINUTE)}"
+    unit = DAY if seconds >= SHOW_DAYS_FROM else MINUTE  # format_duration would round down
+    return f"every {format_duration(round(seconds / unit) * unit)}"
 
 
 def format_error(errors: Sequence[str]) -> str:

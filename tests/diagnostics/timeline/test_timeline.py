@@ -490,3 +490,22 @@ def test_the_limit_does_not_part_a_stop_from_the_start_that_ended_it(fetch_timel
     assert lines[0] == "18:00 to 18:50 alice@pve force-stopped VM 100 (web), VM 101 (ignorer)."
     assert lines[1] == "18:03 bob@pve started VM 100 (web)."
     assert not any("user0@pve" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("gaps", "interval"),
+    [
+        ((4 * DAY + 13 * 60, 4 * DAY - 28 * 60), "4 days"),
+        ((3 * DAY + HOUR, 3 * DAY + HOUR), "3 days"),
+        ((40 * HOUR, 40 * HOUR), "40 h"),
+    ],
+)
+def test_an_interval_of_days_is_rounded_to_the_nearest_day(ask, gaps, interval):
+    resets = [add_task_at(-age, "qmreset", 100) for age in (sum(gaps), gaps[1], 0)]
+    text = ask(*resets, tool="list_machines", name="100").text
+    assert f"hard-reset VM 100 (web) 3 times, every {interval}." in text
+
+
+def test_an_uptime_is_rounded_down(ask):
+    uptime = set_machine("qemu/100", uptime=4 * DAY - HOUR)
+    assert "running, up 3 days" in ask(uptime, tool="list_machines", name="100").text
