@@ -121,12 +121,15 @@ def test_a_string_as_force_does_not_cut_the_power(proxmox):
 @pytest.mark.parametrize(
     ("tool", "arguments", "message"),
     [
-        ("start_machine", TARGET, "start 100"),
+        ("start_machine", TARGET | {"vm_id": 101}, "start 101"),
+        ("stop_machine", TARGET, "shutdown 100"),
+        ("reboot_machine", TARGET, "reboot 100"),
         ("list_machines", {"details": True}, "machines"),
     ],
 )
 def test_a_real_client_gets_progress(proxmox, tool, arguments, message):
-    prepare_action(proxmox, "start")
+    proxmox.add_machine(100, "pve1", status="running")
+    proxmox.add_machine(101, "pve1", status="stopped")
     record = AsyncMock()
 
     async def call():

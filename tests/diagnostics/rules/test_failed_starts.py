@@ -65,6 +65,12 @@ def test_a_storage_that_was_unavailable_is_now_active(ask, error):
     assert problem.endswith('Storage "local" is now active on pve1.')
 
 
+def test_a_storage_with_a_hyphen_is_now_active(ask):
+    failure = add_task_at(0, "qmstart", 102, status="storage 'shared-lvm' is disabled")
+    (problem,) = ask(failure).data["attention"]
+    assert problem.endswith('Storage "shared-lvm" is now active on pve1.')
+
+
 def test_another_error_about_a_storage_does_not_look_fixed(ask):
     error = "unable to allocate an image name for VM 102 in storage 'local'"
     (problem,) = ask(add_task_at(0, "qmstart", 102, status=error)).data["attention"]
@@ -117,6 +123,20 @@ def test_an_uploaded_image_that_is_attached_as_a_disk_is_named(ask, volume, cont
     )
     (problem,) = answer.data["attention"]
     assert problem.endswith(f'This concerns its disk scsi0. {CHECK_CONTENT} "{label}".')
+
+
+def test_a_cloud_init_drive_needs_the_content_type_for_disks(ask):
+    volumes = {
+        "ide0": "local:102/vm-102-cloudinit.qcow2,media=cdrom",
+        "ide2": "local:iso/b.iso,media=cdrom",
+    }
+    error = "storage 'local' does not support content-type 'images'"
+    answer = ask(
+        set_response("/nodes/pve1/qemu/102/config", volumes),
+        add_task_at(0, "qmstart", 102, status=error),
+    )
+    (problem,) = answer.data["attention"]
+    assert f'This concerns its cloud-init drive ide0. {CHECK_CONTENT} "Disk image"' in problem
 
 
 def test_a_warning_about_storage_cfg_is_no_missing_content_type(ask):
