@@ -62,7 +62,7 @@ def test_a_degraded_boot_mirror_gets_the_guides_procedure(find_problem):
 
 def test_a_boot_pool_without_its_details_gets_the_procedure_too(find_problem):
     problem = find_problem('ZFS pool "rpool"', set_response(f"{POOLS}/rpool", None, 500, "timeout"))
-    assert GUIDE_SECTION in problem
+    assert f"Replace a failed disk as described under {GUIDE_SECTION}" in problem
     assert "redundancy" not in problem
 
 
