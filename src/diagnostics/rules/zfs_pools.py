@@ -51,7 +51,7 @@ ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
-WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")  # checksum errors alone can make a disk DEGRADED
+WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")
 SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
@@ -194,9 +194,18 @@ def _may_have_shared_cause(pool: ZfsPool) -> bool:
 
 
 def _has_only_checksum_errors(device: DeviceTree) -> bool:
-    counters = [counter for counter in ZFS_ERROR_KINDS if parse_number(device.get(counter))]
-    is_working = device.get("state") in WORKING_ZFS_DISK_STATES and not is_resilvering(device)
-    return is_working and counters == ["cksum"]
+    has_other_problem = _shows_failure(device) or is_resilvering(device)
+    return bool(parse_number(device.get("cksum"))) and not has_other_problem
+
+
+def _shows_failure(device: DeviceTree) -> bool:
+    """Whether a disk is out of use, or has read or write errors.
+
+    Checksum errors alone can make a healthy disk DEGRADED. A reboot resets the counts of errors,
+    but not that state.
+    """
+    has_io_errors = any(parse_number(device.get(counter)) for counter in ("read", "write"))
+    return has_io_errors or device.get("state") not in WORKING_ZFS_DISK_STATES
 
 
 def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
@@ -222,7 +231,7 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
     else:
         repair = ZFS_REPAIR_COMMAND.search(action)
         advice = f"If the disk is healthy, {repair[0]} is enough. " if repair else ""
-        if affected_disks and all(map(_has_only_checksum_errors, affected_disks)):
+        if affected_disks and not any(map(_shows_failure, affected_disks)):
             advice += SUSPECT_BOOT_DISK_ADVICE
         else:
             advice += advise_on_boot_disk("a failed disk")

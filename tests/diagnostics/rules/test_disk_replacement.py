@@ -492,16 +492,26 @@ def test_checksum_errors_on_one_boot_disk_do_not_mean_that_it_has_failed(describ
     [
         build_corrupt_disk("C", "FAULTED"),
         build_disk("C", "UNAVAIL"),
-        build_disk("C", "DEGRADED"),
         build_corrupt_disk("C", read=3),
         build_corrupt_disk("C", write=3),
     ],
-    ids=["faulted", "missing", "degraded without errors", "read errors", "write errors"],
+    ids=["faulted", "missing", "read errors", "write errors"],
 )
 def test_a_failing_disk_beside_checksum_errors_is_replaced_without_delay(describe_pool, third_disk):
     problem = describe_pool("rpool", build_vdev("raidz1-0", *CORRUPT_DISKS, third_disk))
     assert "Replace a failed disk as described" in problem
     assert SHARED_CAUSE not in problem
+
+
+def test_degraded_disks_have_not_failed_once_a_reboot_has_reset_their_counts(describe_pool):
+    problem = describe_pool("rpool", build_vdev("mirror-0", "DEGRADED", "DEGRADED"))
+    assert f"If the disk is healthy, zpool clear is enough. {CONDITIONAL_PROCEDURE}" in problem
+    assert SHARED_CAUSE not in problem
+
+
+def test_a_disk_that_is_degraded_for_an_unknown_reason_rules_out_the_hint(describe_pool):
+    raidz = build_vdev("raidz1-0", *CORRUPT_DISKS, "DEGRADED")
+    assert SHARED_CAUSE not in describe_pool("tank", raidz)
 
 
 def test_checksum_errors_on_a_resilvering_disk_get_no_hint(describe_pool):
