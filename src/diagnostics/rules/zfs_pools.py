@@ -56,6 +56,7 @@ SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
 )
+SEVERAL_DISKS_ADVICE = "Several disks are affected, so find the cause before you run zpool clear."
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -226,16 +227,20 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
         advice = RESILVERING_BOOT_DISK_ADVICE
     elif pool.details and not any(iter_redundant_vdevs(pool.details)):
         advice = "Back up the pool's data, and check the disk's SMART values."
-    elif _may_have_shared_cause(pool):  # healthy disks would not prove that the fault is gone
-        advice = SUSPECT_BOOT_DISK_ADVICE
     else:
-        repair = ZFS_REPAIR_COMMAND.search(action)
-        advice = f"If the disk is healthy, {repair[0]} is enough. " if repair else ""
-        if affected_disks and not any(map(_shows_failure, affected_disks)):
-            advice += SUSPECT_BOOT_DISK_ADVICE
-        else:
-            advice += advise_on_boot_disk("a failed disk")
+        advice = _advise_on_redundant_boot_disks(pool, affected_disks)
     return join_present(quotation, advice, separator=" ")
+
+
+def _advise_on_redundant_boot_disks(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
+    """Say how to repair or replace the disks. There are none if the pool's details are unknown."""
+    repair = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
+    repair_advice = repair and f"If the disk is healthy, {repair[0]} is enough."
+    if not affected_disks or any(map(_shows_failure, affected_disks)):
+        return join_present(repair_advice, advise_on_boot_disk("a failed disk"), separator=" ")
+    if len(affected_disks) > 1:  # with a shared cause, the disks are healthy but the fault remains
+        repair_advice = "" if _may_have_shared_cause(pool) else SEVERAL_DISKS_ADVICE
+    return join_present(repair_advice, SUSPECT_BOOT_DISK_ADVICE, separator=" ")
 
 
 def _describe_device_problem(device: DeviceTree) -> str:

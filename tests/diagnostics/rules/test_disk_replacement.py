@@ -479,6 +479,7 @@ def test_checksum_errors_on_two_disks_may_have_a_shared_cause(describe_pool, poo
     assert (CONDITIONAL_PROCEDURE in problem) is (pool == "rpool")
     assert "a failed disk" not in problem
     assert "is enough" not in problem
+    assert "find the cause" not in problem  # the hint has already said that
 
 
 def test_checksum_errors_on_one_boot_disk_do_not_mean_that_it_has_failed(describe_pool):
@@ -505,7 +506,8 @@ def test_a_failing_disk_beside_checksum_errors_is_replaced_without_delay(describ
 
 def test_degraded_disks_have_not_failed_once_a_reboot_has_reset_their_counts(describe_pool):
     problem = describe_pool("rpool", build_vdev("mirror-0", "DEGRADED", "DEGRADED"))
-    assert f"If the disk is healthy, zpool clear is enough. {CONDITIONAL_PROCEDURE}" in problem
+    assert f"find the cause before you run zpool clear. {CONDITIONAL_PROCEDURE}" in problem
+    assert "is enough" not in problem
     assert SHARED_CAUSE not in problem
 
 
