@@ -6,13 +6,12 @@ from src.power.outcome import NO_QUORUM_WARNING
 from tests.support.faults import STANDALONE, delay_response
 from tests.support.outcomes import Outcome
 from tests.support.overrides import set_response
-from tests.support.replay import Replay, load_recording
-from tests.support.scenarios import Scenario
+from tests.support.replay import load_recording, record_requests
+from tests.support.scenarios import power_scenario
 from tests.support.transcripts import run_scenario
 
 HA_STATUS = "/cluster/ha/status/current"
 NO_QUORUM = set_response(HA_STATUS, [{"id": "quorum", "type": "quorum", "quorate": 0}])
-TOOL_BY_ACTION = {"start": "start_machine", "reboot": "reboot_machine"}  # otherwise stop_machine
 
 
 @pytest.fixture
@@ -21,12 +20,7 @@ def replay_action(monkeypatch):
         recorded = load_recording(name)
         for override in overrides:
             override(recorded)
-        action = recorded["action"]["action"]
-        arguments = {key: recorded["action"][key] for key in ("vm_id", "node")}
-        if action == "stop":
-            arguments["force"] = True
-        scenario = Scenario("", recorded, TOOL_BY_ACTION.get(action, "stop_machine"), arguments)
-        return run_scenario(scenario, monkeypatch, expect)
+        return run_scenario(power_scenario("", recorded), monkeypatch, expect)
 
     return replay_action
 
@@ -60,6 +54,21 @@ def test_an_unfinished_shutdown_warns_before_its_advice(replay_action, name, adv
     answer, _ = replay_action(name, NO_QUORUM)
     assert not answer.data["finished"]
     assert answer.text.index(NO_QUORUM_WARNING) < answer.text.index(advice)
+
+
+def test_a_hanging_task_log_does_not_cost_a_late_answer_its_warning(replay_action):
+    """The checks and the wait leave too little time for both the log and the quorum."""
+
+    def slow_down(recorded):
+        log = f"/nodes/pve1/tasks/{recorded['post']['data']}/log"
+        recorded["after"] = [row for row in recorded["after"] if "/log" not in row["path"]]
+        recorded["before"][log] = {"status": 200, "hangs": True}
+        recorded["post"]["seconds"] = 25
+        recorded["before"]["/cluster/resources"]["seconds"] = 23
+
+    answer, replay = replay_action("vm-shutdown-ignored", NO_QUORUM, slow_down)
+    assert replay.clock.now == pytest.approx(50, abs=0.1)
+    assert NO_QUORUM_WARNING in answer.text
 
 
 def test_a_shutdown_that_times_out_warns_before_the_advice_to_force_it(replay_action):
@@ -114,14 +123,7 @@ def test_a_slow_ha_status_delays_the_answer_by_a_second_and_the_post_not_at_all(
 def test_only_a_stop_of_a_running_machine_asks_and_only_once(
     replay_action, monkeypatch, name, count
 ):
-    send = Replay.send
-    urls = []
-
-    def record_and_send(replay, request, *, timeout):
-        urls.append(request.url)
-        return send(replay, request, timeout=timeout)
-
-    monkeypatch.setattr(Replay, "send", record_and_send)
+    urls = record_requests(monkeypatch)
     answer, _ = replay_action(name, NO_QUORUM)
     assert sum(url.endswith(HA_STATUS) for url in urls) == count
     assert answer.text.count("no quorum") == count

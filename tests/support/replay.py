@@ -358,6 +358,18 @@ def _infer_start_time(recorded: Row) -> int:
     return max(map(int, times), default=0)
 
 
+def record_requests(monkeypatch):
+    """Start recording requests. Return the list to which each request's URL is appended."""
+    urls, send = [], Replay.send
+
+    def record_and_send(replay, request, **options):
+        urls.append(request.url)
+        return send(replay, request, **options)
+
+    monkeypatch.setattr(Replay, "send", record_and_send)
+    return urls
+
+
 def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
     """Add `seconds` to the uptime in a response row. Rows from `stale_nodes` stay unchanged."""
     if not isinstance(row, dict) or (row.get("uptime") or 0) <= 0 or row.get("node") in stale_nodes:

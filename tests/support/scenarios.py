@@ -14,6 +14,7 @@ from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_
 
 NOW = 1797534200  # when tests/recordings/health was recorded
 SHARED_STORAGE = "shared-lvm"  # holds the disks of the machines that HA runs
+TOOL_BY_ACTION = {"start": "start_machine", "reboot": "reboot_machine"}  # otherwise stop_machine
 CALL_TIMES: dict[str, tuple[int, ...]] = {  # seconds into a recording at which to call
     "daemon-hung": (2,),
     "no-quorum": (12,),
@@ -50,6 +51,16 @@ def build_scenarios_by_recording(tool: str, *names: str) -> dict[str, list[Scena
         ]
         for name in names
     }
+
+
+def power_scenario(
+    title: str, recorded: Row, action: str = "", at: float | None = None
+) -> Scenario:
+    """Return a scenario that calls a power tool. `action` defaults to the recorded action."""
+    target = {key: recorded["action"][key] for key in ("vm_id", "node")}
+    action = action or recorded["action"]["action"]
+    force = {"force": True} if action == "stop" else {}
+    return Scenario(title, recorded, TOOL_BY_ACTION.get(action, "stop_machine"), target | force, at)
 
 
 def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: Any) -> Scenario:

@@ -13,22 +13,10 @@ from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_tas
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import replay_everyday, replay_state
-from tests.support.replay import Replay
+from tests.support.replay import record_requests
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
 from tests.support.transcripts import run_scenario
-
-
-def record_requests(monkeypatch):
-    """Start recording requests. Return the list to which each request's URL is appended."""
-    urls, send = [], Replay.send
-
-    def record_and_send(replay, request, **options):
-        urls.append(request.url)
-        return send(replay, request, **options)
-
-    monkeypatch.setattr(Replay, "send", record_and_send)
-    return urls
 
 
 @pytest.fixture
