@@ -108,11 +108,14 @@ def test_all_four_actions_succeed_and_change_the_list(proxmox, client, kind):
         ("reboot", "running"),
         ("stop", "stopped"),
     ]
+    upids = set()
     for action, status in steps:
         result = client.set_machine_state("pve1", 100, action)
+        upids.add(result.task)
         assert (result.status, result.changed, result.finished) == (status, True, True)
         assert client.get_all_machines().machines[0].status == status
     assert proxmox.posts == [f"nodes/pve1/{kind}/100/status/{action}" for action, _ in steps]
+    assert len(upids) == len(steps)
 
 
 @pytest.mark.parametrize("kind", ["qemu", "lxc"])
@@ -132,6 +135,7 @@ def test_a_guest_that_ignores_a_shutdown_runs_until_it_is_forced_off(proxmox, cl
     before = client.get_machine_status("pve1", 100)
     result = client.set_machine_state("pve1", 100, action)
     assert (result.changed, result.finished) == (False, False)
+    assert "force: true" in result.message  # a guest that has just booted gets other advice
     assert client.get_machine_status("pve1", 100) == before
     assert client.set_machine_state("pve1", 100, "stop").status == "stopped"
 
@@ -157,6 +161,18 @@ def test_a_machine_does_not_start_if_the_test_fails_its_post_or_task(proxmox, cl
     with pytest.raises(ProxmoxError, match=r"no quorum|gone\.iso"):
         client.set_machine_state("pve1", 100, "start")
     assert client.get_machine_status("pve1", 100).status == "stopped"
+
+
+def test_a_task_whose_status_cannot_be_read_leaves_the_action_unconfirmed(proxmox, client):
+    proxmox.add_machine(100, "pve1", status="stopped")
+    error = ResourceException(596, "Connection timed out", "")
+    proxmox.responses = {f"{VM}/status/start": TASK, TASK_STATUS: error}
+    assert "is not confirmed after 45 s" in client.set_machine_state("pve1", 100, "start").message
+
+
+def test_without_a_machine_the_mock_has_no_responses_of_its_own(client):
+    with pytest.raises(ProxmoxError, match="'GET /nodes' not implemented"):
+        client.get_nodes()
 
 
 @pytest.mark.parametrize(
