@@ -7,6 +7,7 @@ import pytest
 
 from src.transport.quorum import fetch_membership
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import STANDALONE
 from tests.support.outcomes import Outcome
 from tests.support.overrides import build_interface, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
@@ -34,6 +35,20 @@ def test_the_loss_of_the_qdevice_is_noticed_although_no_node_has_left(monkeypatc
     assert overview["attention"][0].startswith("CRITICAL: The cluster has NO QUORUM")
     assert "HA is about to reset pve1" in overview["attention"][0]
     assert "may lose quorum" not in " ".join(overview["attention"])
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+@pytest.mark.parametrize(
+    ("overrides", "alarm"),
+    [([], "The cluster has NO QUORUM"), ([STANDALONE], "is cut off from its cluster")],
+    ids=["no quorum", "no corosync"],
+)
+def test_both_alarms_say_what_a_node_without_quorum_cannot_do(ask, overrides, alarm, tool):
+    no_quorum = set_row(HA_STATUS, "id", "quorum", quorate=0)
+    problems = list_section(ask(no_quorum, *overrides, tool=tool), "Problems")
+    (problem,) = (problem for problem in problems if alarm in problem)
+    assert "A node without quorum makes no backups" in problem
+    assert "a machine that is rebooted there through Proxmox stays off" in problem
 
 
 def test_the_return_of_the_qdevice_is_noticed(monkeypatch):

@@ -26,6 +26,8 @@ from ..explanations.backup_jobs import (
 from .backup_outcomes import BackupOutcome
 from .base import Finding, RuleContext, Severity
 
+RUN_NOW_STEP = 'select the job in Datacenter > Backup and click "Run now".'
+
 
 def check_missed_runs(
     context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
@@ -43,7 +45,11 @@ def check_missed_runs(
         if blocker:
             next_step = explain_blocking_backup(history, blocker)
         else:
-            next_step = _explain_manual_run(history, job, group)
+            next_step = join_present(
+                _advise_on_catching_up(context, job),
+                _explain_downtime(history, job, group),
+                separator=" ",
+            )
         text = join_present(
             _explain_last_backups(history, job, logs, group),
             f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
@@ -77,16 +83,34 @@ def _explain_last_backups(
     return f"{subject} had no {noun} on {storage} since {since}."
 
 
-def _explain_manual_run(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
-    text = 'To back up now, select the job in Datacenter > Backup and click "Run now".'
-    if (mode := job.row.get("mode")) in INTERRUPTING_MODES:
-        text += f" The job uses {mode} mode, so this interrupts its running machines."
-    if parse_bool(job.row.get("repeat-missed")):
-        return text
-    nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
-    if down := sorted(n for n in nodes if n and probe_down_at(history, n, job.last_due)):
-        text += (
-            f" {join_truncated(down)} {inflect(down, 'was', 'were')} down at the due time. The job "
-            'option "Repeat missed" catches up after future downtime.'
+def _advise_on_catching_up(context: RuleContext, job: BackupJob) -> str:
+    """Say how to make up for the missed run.
+
+    Without quorum, no job begins, and "Run now" fails for each guest. Once quorum returns, a node
+    that has stayed up runs the job by itself, even without "Repeat missed" (`run_jobs` in Jobs.pm).
+    """
+    mode = job.row.get("mode")
+    mode_warning = ""
+    if mode in INTERRUPTING_MODES:
+        mode_warning = f"The job uses {mode} mode, so this interrupts its running machines."
+    if context.fetch_quorum() is False:
+        return join_present(
+            "Restore quorum first. The job may then start by itself.",
+            mode_warning,
+            f"If no backup starts within a few minutes, {RUN_NOW_STEP}",
+            separator=" ",
         )
-    return text
+    return join_present(f"To back up now, {RUN_NOW_STEP}", mode_warning, separator=" ")
+
+
+def _explain_downtime(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
+    if parse_bool(job.row.get("repeat-missed")):
+        return ""
+    nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
+    down = sorted(n for n in nodes if n and probe_down_at(history, n, job.last_due))
+    if not down:
+        return ""
+    return (
+        f"{join_truncated(down)} {inflect(down, 'was', 'were')} down at the due time. The job "
+        'option "Repeat missed" catches up after future downtime.'
+    )

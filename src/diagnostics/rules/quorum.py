@@ -16,6 +16,12 @@ from ..explanations.machines import build_isolated_node_error
 from ..explanations.quorum import FORCED_QUORUM_WARNING, explain_two_vote_exceptions
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
+# This speaks of the node, because the other side of a split cluster may have quorum.
+NO_QUORUM_EFFECTS = (
+    "A node without quorum makes no backups, and a machine that is rebooted there through Proxmox "
+    "stays off."
+)
+
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
@@ -23,12 +29,12 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
     if quorate is not False:
         return
     if cluster_name:
-        text = (
-            "The cluster has NO QUORUM, so no machine can start. Run pvecm status on a node. "
-            f"{FORCED_QUORUM_WARNING}"
-        )
+        cause = "The cluster has NO QUORUM, so no machine can start."
+        advice = f"Run pvecm status on a node. {FORCED_QUORUM_WARNING}"
     else:
-        text = str(build_isolated_node_error(reader.nodes))
+        error = build_isolated_node_error(reader.nodes)
+        cause, advice = error.cause, error.advice
+    text = f"{cause} {NO_QUORUM_EFFECTS} {advice}"
     if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
         text += (
             f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "

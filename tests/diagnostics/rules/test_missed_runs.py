@@ -12,12 +12,14 @@ from tests.support.backup_nights import (
     add_running_backup,
     build_backup_recording,
 )
+from tests.support.faults import STANDALONE
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section, replay_state
 from tests.support.replay import Replay
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
 
+HA_STATUS = "/cluster/ha/status/current"
 WEEKDAYS = range(5)
 SATURDAY = LAST_NIGHT + 28 * HOUR  # at 00:00
 
@@ -65,6 +67,43 @@ def test_run_now_has_a_warning_if_the_job_stops_its_machines(monkeypatch):
         monkeypatch, "changed-jobs/job-now-nightly", 0, change_job("usb", mode="stop")
     )
     assert "stop mode, so this interrupts its running machines" in answer.text
+
+
+@pytest.fixture
+def describe_missed_run(ask_in_the_morning):
+    def describe_missed_run(*overrides, **call):
+        answer = ask_in_the_morning(add_backup_task(LAST_NIGHT - DAY, 100), *overrides, **call)
+        (warning,) = (text for text in list_warnings(answer) if "that run was missed" in text)
+        return warning
+
+    return describe_missed_run
+
+
+@pytest.mark.parametrize("call", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
+@pytest.mark.parametrize("mode", ["snapshot", "stop"])
+def test_without_quorum_the_first_step_is_to_restore_it(describe_missed_run, mode, call):
+    no_quorum = set_row(HA_STATUS, "id", "quorum", quorate=0)
+    warning = describe_missed_run(no_quorum, change_job("nas", mode=mode), **call)
+    finding, _, steps = warning.partition("Restore quorum first. The job may then start by itself.")
+    assert "quorum" not in finding  # it need not have caused the miss
+    assert "Run now" not in finding
+    assert "If no backup starts within a few minutes, select the job" in steps
+    assert ("stop mode, so this interrupts its running machines" in steps) is (mode == "stop")
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        [],
+        [STANDALONE],
+        [set_response(HA_STATUS, None, 500), set_response("/cluster/status", None, 500)],
+    ],
+    ids=["quorum", "standalone", "unknown"],
+)
+def test_run_now_is_the_first_step_unless_quorum_is_known_to_be_lost(describe_missed_run, state):
+    warning = describe_missed_run(*state, name="100")
+    assert "To back up now, select the job" in warning
+    assert "quorum" not in warning
 
 
 @pytest.mark.parametrize("nights", [2, 23, 80])
