@@ -56,7 +56,11 @@ SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
 )
-SEVERAL_DISKS_ADVICE = "Several disks are affected, so find the cause before you run zpool clear."
+# With a bad cable, the disk is healthy but the fault remains, and zpool clear erases the evidence.
+FIND_CAUSE_ADVICE = (
+    "Even if SMART passes, first find the cause (disk, cable or power), and fix it before you run "
+    "zpool clear."
+)
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -205,8 +209,13 @@ def _shows_failure(device: DeviceTree) -> bool:
     Checksum errors alone can make a healthy disk DEGRADED. A reboot resets the counts of errors,
     but not that state.
     """
+    return _has_fault(device) or device.get("state") not in WORKING_ZFS_DISK_STATES
+
+
+def _has_fault(device: DeviceTree) -> bool:
+    """Whether a disk is FAULTED, or has read or write errors."""
     has_io_errors = any(parse_number(device.get(counter)) for counter in ("read", "write"))
-    return has_io_errors or device.get("state") not in WORKING_ZFS_DISK_STATES
+    return has_io_errors or device.get("state") == "FAULTED"
 
 
 def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
@@ -234,13 +243,23 @@ def _advise_on_boot_pool(pool: ZfsPool) -> str:
 
 def _advise_on_redundant_boot_disks(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
     """Say how to repair or replace the disks. There are none if the pool's details are unknown."""
-    repair = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
-    repair_advice = repair and f"If the disk is healthy, {repair[0]} is enough."
     if not affected_disks or any(map(_shows_failure, affected_disks)):
-        return join_present(repair_advice, advise_on_boot_disk("a failed disk"), separator=" ")
-    if len(affected_disks) > 1:  # with a shared cause, the disks are healthy but the fault remains
-        repair_advice = "" if _may_have_shared_cause(pool) else SEVERAL_DISKS_ADVICE
-    return join_present(repair_advice, SUSPECT_BOOT_DISK_ADVICE, separator=" ")
+        replacement = advise_on_boot_disk("a failed disk")
+    else:
+        replacement = SUSPECT_BOOT_DISK_ADVICE
+    return join_present(_advise_on_repair(pool, affected_disks), replacement, separator=" ")
+
+
+def _advise_on_repair(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
+    if _may_have_shared_cause(pool):
+        return ""  # SHARED_CAUSE_HINT has the next step
+    match = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
+    command = match[0] if match else ""
+    if any(map(_has_fault, affected_disks)):
+        return FIND_CAUSE_ADVICE
+    if len(affected_disks) > 1 and command != "zpool online":
+        return FIND_CAUSE_ADVICE
+    return command and f"If the disk is healthy, {command} is enough."
 
 
 def _describe_device_problem(device: DeviceTree) -> str:

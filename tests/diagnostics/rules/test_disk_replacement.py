@@ -435,6 +435,10 @@ def test_a_bad_disk_without_redundancy_must_not_be_pulled(find_problem, layout, 
 
 
 SHARED_CAUSE = "can come from something shared: memory, controller, cables or power."
+FIND_CAUSE = (
+    "Even if SMART passes, first find the cause (disk, cable or power), and fix it before you run "
+    "zpool clear."
+)
 CONDITIONAL_PROCEDURE = (
     f"If a disk turns out to be faulty, replace it as described under {GUIDE_SECTION}"
 )
@@ -482,6 +486,51 @@ def test_checksum_errors_on_two_disks_may_have_a_shared_cause(describe_pool, poo
     assert "find the cause" not in problem  # the hint has already said that
 
 
+def test_checksum_errors_on_three_disks_may_have_a_shared_cause(describe_pool):
+    raidz = build_vdev("raidz1-0", *CORRUPT_DISKS, build_corrupt_disk("C"))
+    assert SHARED_CAUSE in describe_pool("tank", raidz)
+
+
+def test_an_idle_spare_does_not_rule_out_the_hint(describe_pool):
+    spare = build_disk("SPARE", "AVAIL")
+    assert SHARED_CAUSE in describe_pool("tank", CORRUPT_MIRROR, spares=spare)
+
+
+@pytest.mark.parametrize(
+    "disk",
+    [
+        build_disk("BAD", "FAULTED") | {"write": 240},
+        build_disk("BAD", "FAULTED"),
+        build_disk("BAD") | {"read": 3},
+        build_disk("BAD") | {"write": 3},
+    ],
+    ids=["faulted with errors", "faulted", "read errors", "write errors"],
+)
+def test_zpool_clear_is_not_enough_for_a_boot_disk_that_may_have_a_bad_cable(describe_pool, disk):
+    problem = describe_pool("rpool", build_vdev("mirror-0", "ONLINE", disk))
+    assert f"{FIND_CAUSE} Replace a failed disk as described" in problem
+    assert "is enough" not in problem
+
+
+def test_zpool_clear_is_not_enough_for_checksum_errors_beside_an_offline_disk(describe_pool):
+    problem = describe_pool("rpool", build_vdev("mirror-0", build_corrupt_disk("A"), "OFFLINE"))
+    assert FIND_CAUSE in problem
+    assert "is enough" not in problem
+
+
+def test_zpool_online_is_enough_for_several_healthy_disks_that_are_offline(find_problem):
+    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "OFFLINE", "OFFLINE"))
+    problem = find_problem('ZFS pool "rpool"', layout)
+    assert "If the disk is healthy, zpool online is enough." in problem
+    assert "find the cause" not in problem
+
+
+def test_a_removed_boot_disk_has_failed(find_problem):
+    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "REMOVED"))
+    problem = find_problem('ZFS pool "rpool"', layout)
+    assert "zpool online is enough. Replace a failed disk as described" in problem
+
+
 def test_checksum_errors_on_one_boot_disk_do_not_mean_that_it_has_failed(describe_pool):
     problem = describe_pool("rpool", build_vdev("mirror-0", build_corrupt_disk("A"), "ONLINE"))
     assert f"If the disk is healthy, zpool clear is enough. {CONDITIONAL_PROCEDURE}" in problem
@@ -506,7 +555,7 @@ def test_a_failing_disk_beside_checksum_errors_is_replaced_without_delay(describ
 
 def test_degraded_disks_have_not_failed_once_a_reboot_has_reset_their_counts(describe_pool):
     problem = describe_pool("rpool", build_vdev("mirror-0", "DEGRADED", "DEGRADED"))
-    assert f"find the cause before you run zpool clear. {CONDITIONAL_PROCEDURE}" in problem
+    assert f"{FIND_CAUSE} {CONDITIONAL_PROCEDURE}" in problem
     assert "is enough" not in problem
     assert SHARED_CAUSE not in problem
 
