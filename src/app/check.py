@@ -13,6 +13,7 @@ from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.formatting import join_truncated
 from ..transport.endpoints import PERMISSIONS, Permissions
+from ..transport.errors import SettingsMismatchError
 from ..transport.failover import choose_url
 from ..transport.permissions import (
     AUDIT_PRIVILEGES,
@@ -24,6 +25,12 @@ from ..transport.permissions import (
     has_privilege,
 )
 from ..transport.quorum import fetch_membership
+
+# Separate hosts have their own CAs and tokens, and a node without quorum can lack a new token.
+SEPARATE_HOSTS_HINT = (
+    "Another URL works with these settings. Before you change the CA or the token's secret, check "
+    "that all URLs in PROXMOX_URL are nodes of one cluster, and have quorum."
+)
 
 
 def run_check() -> bool:
@@ -56,6 +63,7 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
     if not settings.verify_ssl:
         yield "The certificate is NOT verified: someone on the network path could steal the token."
     reachable = 0
+    has_mismatch = False
     for url in settings.urls:
         # `about` is already in the first line, so errors need not repeat it.
         single_url_client = ProxmoxClient(replace(settings, urls=(url,), about=""))
@@ -68,8 +76,11 @@ def _check_setup(settings: Settings) -> Iterator[str | ProxmoxError]:
                 )
             reachable += 1
         except ProxmoxError as error:
+            has_mismatch |= isinstance(error, SettingsMismatchError)
             yield error
     if reachable:
+        if has_mismatch:
+            yield SEPARATE_HOSTS_HINT
         client = ProxmoxClient(settings)
         overview = client.get_overview()
         yield f"{overview.summary}."

@@ -79,7 +79,13 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
 
 HOSTNAME_MISMATCH = (
     "it was issued for a different host name",
-    "In PROXMOX_URL, use a name or address listed under the node's System > Certificates.",
+    # pvecm updatecerts would not help: it adds only the address that the node's name resolves to.
+    (
+        "In PROXMOX_URL, use a name or address listed under the node's System > Certificates. If "
+        "none of them reaches the node, as with a VPN, put the node's listed name in the URL, and "
+        "add --add-host=NAME:ADDRESS after docker run, also in the MCP client's configuration. "
+        "ADDRESS is the IP address that reaches the node."
+    ),
 )
 EXPIRED_CODE = 10  # of any certificate in the chain, including the CA that we trust
 # Reason and advice by OpenSSL's verify_code, which is more stable than its messages.
@@ -126,6 +132,10 @@ BROKEN_CONNECTION_REASONS = ("Broken pipe", "Connection reset by peer", "Unexpec
 
 class NotProxmoxError(ProxmoxError):
     """The response came from a proxy, a login page or another service."""
+
+
+class SettingsMismatchError(ProxmoxError):
+    """The CA or the token in the settings does not fit the host at a URL."""
 
 
 class TokenRejectedByNodeError(ProxmoxError):
@@ -206,7 +216,9 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
     for cause in causes:
         if isinstance(cause, ssl.SSLCertVerificationError):
             reason, advice = _describe_certificate_error(cause, settings)
-            return ProxmoxError(
+            is_other_ca = cause.verify_code not in CERTIFICATE_FAILURES
+            error_type = SettingsMismatchError if is_other_ca else ProxmoxError
+            return error_type(
                 f"The certificate of {url} is not trusted: {reason}",
                 f"{advice} {settings.about}".strip(),
             )
@@ -310,17 +322,17 @@ def _build_error_for_status(
     if status == 401:
         if detail == "Unauthorized":  # pveproxy always gives a reason of its own
             quotation = 'A proxy sent or passed on the response "401 Unauthorized"'
+        cause = f"{url} rejected the API token {settings.token_id}. {quotation}"
+        if "access expired" in detail:  # either the token or its user has expired
+            advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."
+            return ProxmoxError(cause, advice)
         advice = (
             f"Under Datacenter > Permissions, check that the user {settings.user} and the token "
             "exist, are enabled and have not expired. If so, PROXMOX_TOKEN_SECRET is wrong: copy "
             "it again, or create a new token. Any proxy or login page in front of Proxmox must "
             "pass on /api2/json and the Authorization header."
         )
-        if "access expired" in detail:  # either the token or its user has expired
-            advice = "Under Datacenter > Permissions, extend the expiry of the token or its user."
-        return ProxmoxError(
-            f"{url} rejected the API token {settings.token_id}. {quotation}", advice
-        )
+        return SettingsMismatchError(cause, advice)
     if status == 403:
         if missing := re.search(rf"\((/\S*), ([\w.]+\.Audit|{POWER_PRIVILEGE})", detail):
             return build_missing_privilege_error(missing[1], missing[2], settings)

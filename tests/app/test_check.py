@@ -15,7 +15,7 @@ from src.app.check import run_check
 from src.client import ProxmoxClient
 from src.settings import VARIABLES, Settings
 from tests.support.certificates import Certificate, serve_with_certificate
-from tests.support.cluster import NO_COROSYNC, Cluster
+from tests.support.cluster import NO_COROSYNC, TOKEN, Cluster
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Patch
 from tests.support.process import ROOT
@@ -26,6 +26,7 @@ POWER_PRIVILEGES = {"VM.PowerMgmt": 1}
 QUICK_START_PERMISSIONS = dict.fromkeys(
     ("/", "/access", "/nodes", "/pool", "/storage", "/vms"), AUDIT_PRIVILEGES
 )
+SEPARATE_HOSTS = "check that all URLs in PROXMOX_URL are nodes of one cluster, and have quorum"
 PERMISSIONS = {
     "the Quick start's token": QUICK_START_PERMISSIONS,
     "the Quick start's token with VM.PowerMgmt": QUICK_START_PERMISSIONS
@@ -97,6 +98,63 @@ def test_each_setup_mistake_is_reported_with_its_fix(
             URL=f"{sample_cluster.pve.url},{other.pve.url}",
         )
     assert_golden_text("check", "\n".join(reports))
+
+
+@pytest.fixture
+def report_on_urls(configured, monkeypatch, capfd):
+    def report_on_urls(*urls):
+        monkeypatch.setenv("PROXMOX_URL", ",".join(urls))
+        assert not run_check()
+        return capfd.readouterr().out
+
+    return report_on_urls
+
+
+@pytest.fixture
+def separate_host():
+    """Provide a host that has its own CA, and its own secret for the token."""
+    with serve_with_certificate(Certificate()) as host:
+        host.pve.apitokens[TOKEN] = "another secret"
+        yield host
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["second", "first"])
+@pytest.mark.parametrize("error", ["not signed by the CA", "rejected the API token"])
+def test_a_separate_host_is_suspected_before_the_ca_or_the_secret(
+    cluster, separate_host, report_on_urls, monkeypatch, error, order
+):
+    if "token" in error:
+        monkeypatch.setenv("PROXMOX_VERIFY_SSL", "false")
+    report = report_on_urls(*[cluster.pve.url, separate_host.pve.url][::order])
+    assert report.count(SEPARATE_HOSTS) == 1
+    assert report.index(error) < report.index(SEPARATE_HOSTS)
+
+
+def test_no_separate_host_is_suspected_if_every_url_fails(cluster, separate_host, report_on_urls):
+    cluster.pve.apitokens[TOKEN] = "another secret"
+    report = report_on_urls(cluster.pve.url, separate_host.pve.url)
+    assert report.count("ERROR: ") == 2
+    assert SEPARATE_HOSTS not in report
+
+
+def test_no_separate_host_is_suspected_for_a_node_that_is_off(
+    cluster, report_on_urls, refusing_url
+):
+    report = report_on_urls(refusing_url, cluster.pve.url)
+    assert f"Connected to {cluster.pve.url}" in report
+    assert SEPARATE_HOSTS not in report
+
+
+def test_no_separate_host_is_suspected_for_a_name_that_the_certificate_lacks(
+    report_on_urls, monkeypatch
+):
+    certificate = Certificate()
+    monkeypatch.setenv("PROXMOX_VERIFY_SSL", certificate.pem)
+    with serve_with_certificate(certificate) as node:
+        report = report_on_urls(node.pve.url, node.pve.url.replace("127.0.0.1", "localhost"))
+    assert "Connected to" in report
+    assert "issued for a different host name" in report
+    assert SEPARATE_HOSTS not in report
 
 
 def test_the_report_lists_the_searched_paths_if_no_env_file_exists(monkeypatch, capfd, tmp_path):

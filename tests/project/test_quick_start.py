@@ -147,3 +147,10 @@ def test_the_settings_work_with_a_certificate_whose_ca_is_unknown(etc_pve: Path)
         assert printed["PROXMOX_URL"] == "https://127.0.0.1:8006"
         settings = Settings.parse(printed | {"PROXMOX_URL": cluster.pve.url})
         assert ProxmoxClient(settings).get_nodes()
+
+
+@pytest.mark.parametrize("heading", ["Replacing the secret", "Revoking access"])
+def test_the_removal_of_a_token_is_followed_by_a_command_that_drops_its_acl_rows(heading):
+    section = SETUP_PAGE.partition(f"## {heading}\n")[2].partition("\n## ")[0]
+    _, after_removal = section.split("`pveum user token remove mcp@pve mcp-token`")
+    assert "`pveum user modify mcp@pve`" in after_removal

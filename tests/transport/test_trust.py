@@ -153,6 +153,15 @@ def test_each_certificate_error_says_how_to_fix_it(etc_pve: Path) -> None:
     assert_golden_text("trust", "\n".join(texts))
 
 
+def test_an_address_that_the_certificate_lacks_gets_a_step_that_keeps_verification() -> None:
+    error = ssl.SSLCertVerificationError()
+    error.verify_code = 64  # X509_V_ERR_IP_ADDRESS_MISMATCH
+    text = str(error_from_exception(SSLError(error), "https://100.64.0.5:8006", "", SETTINGS))
+    assert "listed name in the URL, and add --add-host=NAME:ADDRESS after docker run" in text
+    assert "also in the MCP client" in text
+    assert "updatecerts" not in text
+
+
 def test_a_rare_certificate_error_quotes_openssl() -> None:
     error = ssl.SSLCertVerificationError()
     error.verify_code, error.verify_message = 66, "EE certificate key too weak"
