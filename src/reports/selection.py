@@ -63,6 +63,7 @@ class MachineFields(TypedDict, total=False):
     privileged: bool | None
     notes: str | None
     notes_cut: bool
+    architecture: str | None
 
 
 @dataclass(kw_only=True)

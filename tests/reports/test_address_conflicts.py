@@ -44,7 +44,7 @@ def list_conflicts(answer):
     return [line for line in list_section(answer, "Problems") if "conflict" in line]
 
 
-def test_only_a_stopped_machine_has_its_configured_addresses(look_up):
+def test_only_a_stopped_container_has_its_configured_addresses(look_up):
     answer = look_up(*set_original(STATIC), *set_copy(f"{STATIC},ip6=fd00::53/64"), name="dns")
     original, copy = answer.data["machines"]
     assert "configured_addresses" not in original

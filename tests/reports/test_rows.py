@@ -2,8 +2,14 @@
 
 import pytest
 
-from tests.support.faults import PVE1_STATUS
-from tests.support.overrides import ensure_response, set_machine, set_response, set_row
+from tests.support.faults import PVE1_STATUS, silence_guest_agent
+from tests.support.overrides import (
+    ensure_response,
+    set_guest_agent_data,
+    set_machine,
+    set_response,
+    set_row,
+)
 from tests.support.periods import list_section
 
 
@@ -28,6 +34,73 @@ def test_the_details_have_the_os_type(ask, machine, ostype, expected):
 def test_the_os_type_is_unknown_without_the_configuration(ask):
     config = set_response("/nodes/pve1/qemu/100/config?current=1", None, 500)
     assert "OS type" not in ask(config, tool="list_machines", name="100").text
+
+
+def set_config(machine, config):
+    return set_response(f"/nodes/pve1/{machine}/config?current=1", config)
+
+
+@pytest.mark.parametrize("architecture", ["arm64", "i386"])
+def test_a_container_that_is_not_amd64_shows_its_architecture_without_a_warning(ask, architecture):
+    answer = ask(set_config("lxc/200", {"arch": architecture}), tool="list_machines", name="200")
+    assert f"Architecture: {architecture};" in answer.text
+    assert answer.data["machines"][0]["architecture"] == architecture
+    usual = ask(set_config("lxc/200", {"arch": "amd64"}), tool="list_machines", name="200")
+    assert answer.data["notes"] == usual.data["notes"]
+
+
+@pytest.mark.parametrize(
+    ("machine", "config"),
+    [("lxc/200", {"arch": "amd64"}), ("lxc/200", {}), ("qemu/100", {"arch": "x86_64"})],
+)
+def test_an_amd64_container_and_a_vm_show_no_architecture(ask, machine, config):
+    answer = ask(set_config(machine, config), tool="list_machines", name=machine.partition("/")[2])
+    assert "Architecture" not in answer.text
+    assert "architecture" not in answer.data["machines"][0]
+
+
+STATIC_ADDRESS = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0", "ipconfig0": "ip=10.0.0.50/24"}
+CLOUD_INIT = STATIC_ADDRESS | {"ide2": "local:100/vm-100-cloudinit.qcow2,media=cdrom"}
+
+
+@pytest.mark.parametrize(
+    "agent", [silence_guest_agent(100), set_guest_agent_data(100, [])], ids=["silent", "no address"]
+)
+def test_a_running_vm_that_reports_no_address_shows_that_of_cloud_init(ask, agent):
+    answer = ask(set_config("qemu/100", CLOUD_INIT), agent, tool="list_machines", name="100")
+    assert "Configured IP: 10.0.0.50;" in answer.text
+    assert "No IP address is known for VM 100 (web)" in answer.text
+    (machine,) = answer.data["machines"]
+    assert machine["configured_addresses"] == ["10.0.0.50"]
+    assert "addresses" not in machine
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        [set_config("qemu/100", CLOUD_INIT)],
+        [set_config("qemu/100", STATIC_ADDRESS), silence_guest_agent(100)],
+        [
+            set_config("qemu/100", STATIC_ADDRESS | {"ide2": "local:iso/debian.iso,media=cdrom"}),
+            silence_guest_agent(100),
+        ],
+        [set_config("qemu/100", CLOUD_INIT | {"ipconfig0": "ip=dhcp"}), silence_guest_agent(100)],
+    ],
+    ids=["reports an address", "no drive", "only an ISO", "DHCP"],
+)
+def test_other_running_vms_show_no_configured_address(ask, state):
+    answer = ask(*state, tool="list_machines", name="100")
+    assert "Configured IP" not in answer.text
+    assert "configured_addresses" not in answer.data["machines"][0]
+
+
+def test_a_long_list_has_neither_architectures_nor_the_addresses_of_cloud_init(ask):
+    configs = set_config("qemu/100", CLOUD_INIT), set_config("lxc/200", {"arch": "arm64"})
+    answer = ask(*configs, silence_guest_agent(100), tool="list_machines", details=True)
+    assert len(answer.data["machines"]) > 10
+    for form in (answer.text, str(answer.data)):
+        assert "arm64" not in form
+        assert "10.0.0.50" not in form
 
 
 @pytest.mark.parametrize(

@@ -115,6 +115,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
     more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
     return {
         "OS type": machine.os_type or "",
+        "Architecture": machine.architecture or "",
         "Privileged": "yes" if machine.privileged else "",
         "IP": ", ".join(machine.addresses) + more_addresses,
         "Configured IP": ", ".join(machine.configured_addresses),

@@ -167,6 +167,7 @@ class GuestConfig(NamedTuple):
     has_mount_points: bool  # mp0 and so on, whether volumes, directories or devices
     device_options: dict[str, str]  # of a container, by path. Example: /dev/net/tun -> dev0
     ostype: str  # "" if not set. Examples: win11, l26, debian
+    arch: str  # "" if not set. Examples: arm64 for a container, aarch64 for a VM
     is_unprivileged: bool  # only a container can be
     startup_order: int | None
     startup_delay: int | None  # seconds until the node starts the next machine
@@ -189,6 +190,10 @@ class GuestConfig(NamedTuple):
     @property
     def has_only_static_addresses(self) -> bool:
         return bool(self.interfaces) and all(i.has_static_address for i in self.interfaces)
+
+    @property
+    def has_cloud_init_drive(self) -> bool:
+        return any(volume.kind is VolumeKind.CLOUD_INIT for volume in self.volumes)
 
     @property
     def disks(self) -> list[Volume]:
@@ -271,6 +276,7 @@ def parse_config(config: Row) -> GuestConfig:
         has_mount_points=any(resource.prefix == "mp" for resource in resources),
         device_options={r.name: r.option for r in resources if r.prefix == "dev"},
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
+        arch=sanitize(config.get("arch") or "", MAX_VALUE_CHARS),
         is_unprivileged=_is_unprivileged(config),
         startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
         startup_delay=parse_int(startup.get("up")),
