@@ -6,7 +6,7 @@ from tests.support.faults import add_finished_task, let_qemu_respond, silence_gu
 from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.replay import Replay, load_recording
-from tests.support.scenarios import Scenario
+from tests.support.scenarios import Scenario, power_scenario
 from tests.support.transcripts import run_scenario
 
 VM = "/nodes/pve3/qemu/105"
@@ -358,3 +358,30 @@ def test_an_attempt_that_ha_will_repeat_leaves_the_start_unfinished(monkeypatch)
     assert not answer.is_error
     assert not answer.data["finished"]
     assert "QEMU exited with code 1" in answer.text
+
+
+LOAD_ERROR = "kvm: Error while loading VM state: Invalid argument"  # savevm-async.c in pve-qemu
+
+
+def resume_hibernated_vm(patch, qemu_state):
+    """Replay a start whose task logs an error and ends with OK, with the VM in `qemu_state`."""
+    recorded = load_recording("vm-start-hibernated")
+    for row in recorded["after"]:
+        if row["path"].endswith("/status/current"):
+            row["data"]["qmpstatus"] = qemu_state
+        elif "/log" in row["path"] and row["data"][-1]["t"] == "TASK OK":
+            row["data"].insert(-2, {"t": LOAD_ERROR})
+    return run_scenario(power_scenario("", recorded), patch)[0]
+
+
+def test_a_start_that_ends_in_prelaunch_quotes_the_end_of_its_log(monkeypatch):
+    answer = resume_hibernated_vm(monkeypatch, "prelaunch")
+    assert (answer.data["status"], answer.data["finished"]) == ("prelaunch", False)
+    assert f'{LOAD_ERROR} / Resumed VM, removing state". The task has ended.' in answer.text
+
+
+@pytest.mark.parametrize("qemu_state", ["running", "inmigrate"])
+def test_a_start_that_ends_in_another_state_does_not_quote_its_log(monkeypatch, qemu_state):
+    answer = resume_hibernated_vm(monkeypatch, qemu_state)
+    assert answer.data["status"] == qemu_state
+    assert "Proxmox says" not in answer.text

@@ -86,7 +86,7 @@ def is_status_vague(status: str) -> bool:
 
 
 def fetch_log_tail(reader: ClusterReader, path: str) -> str:
-    """Return the last few lines that a running task has logged, or "" if there are none."""
+    """Return the last few lines that a task has logged, or "" if there are none."""
     return _join_lines(_parse_last_messages(_fetch_log(reader, path)))
 
 
