@@ -78,7 +78,7 @@ def describe_changes(measured: list[MachineUsage]) -> Iterator[str]:
         if (change := format_change(item.usage, metric))
     ]
     if changes:
-        yield f"Lasting changes: {join_truncated(changes, '; ')}."
+        yield f"Lasting changes (only CPU and memory are checked): {join_truncated(changes, '; ')}."
 
 
 def describe_missing_disk_io(

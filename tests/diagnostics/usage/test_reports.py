@@ -497,7 +497,8 @@ def test_a_lasting_change_is_reported_with_its_start(call_and_track):
     assert (usage["cpu_change"], usage["cpu_peak_at"]) == (change, rise.start)
     assert "CPU rose from 3% to 18% at 18:30 and stayed there" in result.text
     long_list = call_and_track("list_machines", history, since="1h").text
-    assert "Lasting changes: VM 100 (web) CPU rose from 3% to 18% at 18:30." in long_list
+    heading = "Lasting changes (only CPU and memory are checked)"
+    assert f"{heading}: VM 100 (web) CPU rose from 3% to 18% at 18:30." in long_list
 
 
 @pytest.mark.parametrize(("days", "is_change"), [((0,), True), ((0, 1), False), ((0, 3), False)])
