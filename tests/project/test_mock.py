@@ -1,6 +1,7 @@
 """Test the fixture `proxmox`, with which users write their own tests."""
 
 import os
+import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -212,4 +213,7 @@ def test_only_a_failed_test_reports_the_unanswered_paths(tmp_path):
     )
     assert "2 failed, 1 passed" in result.stdout, result.stdout + result.stderr
     _, section = result.stdout.split(" Paths that the mock could not answer ")
-    assert section.splitlines()[1] == f"POST {VM}/status/start"
+    _, *requests, hint = re.split(r"(?m)^[-_=]{3}", section.lstrip("-"))[0].splitlines()
+    assert requests[0] == f"POST {VM}/status/start"
+    assert all(request.startswith(("GET ", "POST ")) for request in requests)
+    assert re.findall(r"add_\w+", hint) == ["add_machine", "add_node", "add_storage"]

@@ -1,4 +1,4 @@
-"""The machines that `MockProxmox.add_machine` adds, and the responses that show them."""
+"""The machines that `MockProxmox.add_machine` adds, and their rows in Proxmox's responses."""
 
 from dataclasses import dataclass
 
@@ -44,6 +44,17 @@ class MockMachine:
             "uptime": self.uptime if self.status == "running" else 0,
         }
 
+    def build_resource(self, is_node_online):
+        """Return the machine's row for cluster/resources.
+
+        On an offline node it keeps its name, which Proxmox forgets after five minutes.
+        """
+        row = self.build_row()
+        if not is_node_online:
+            row["status"] = "unknown"
+            del row["uptime"]
+        return row
+
     def build_live_status(self):
         status = self.build_row()
         if self.type == "qemu" and self.status == "running":
@@ -65,24 +76,3 @@ class MockMachine:
     def carry_out(self, action):
         self.status = "running" if action in ("start", "reboot") else "stopped"
         self.uptime = UPTIME_AFTER_START
-
-
-def build_responses(machines):
-    """Return the responses, by path, of a cluster with quorum that has these machines."""
-    if not machines:
-        return {}
-    nodes = sorted({machine.node for machine in machines})
-    node_rows = [{"type": "node", "node": node, "status": "online"} for node in nodes]
-    responses = {
-        "nodes": node_rows,
-        "cluster/resources": node_rows + [machine.build_row() for machine in machines],
-        "cluster/status": [
-            {"type": "cluster", "name": "mock", "quorate": 1},
-            *({"type": "node", "name": node, "online": 1} for node in nodes),
-        ],
-    }
-    responses |= {f"nodes/{node}/{kind}": [] for node in nodes for kind in KINDS}
-    for machine in machines:
-        responses[f"nodes/{machine.node}/{machine.type}"].append(machine.build_row())
-        responses[f"{machine.path}/status/current"] = machine.build_live_status()
-    return responses
