@@ -23,7 +23,7 @@ def add_backup_job(due: int, every: int = DAY, left_out: Any = (), **options: An
     row = DEFAULT_JOB | {"next-run": due + every} | options
 
     def override(recorded: Row) -> None:
-        ensure_response(recorded, "/cluster/backup")["data"].append(row)
+        ensure_response(recorded, "/cluster/backup")["data"].append(dict(row))
         runs = [{"timestamp": due + n * every} for n in range(-15, 2)]
         set_response(SCHEDULE_PATH.format(row["schedule"]), runs)(recorded)
         volumes = f"/cluster/backup/{row['id']}/included_volumes"
