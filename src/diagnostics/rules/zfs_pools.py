@@ -57,10 +57,7 @@ SHARED_CAUSE_HINT = (
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
 )
 # With a bad cable, the disk is healthy but the fault remains, and zpool clear erases the evidence.
-FIND_CAUSE_ADVICE = (
-    "Even if SMART passes, first find the cause (disk, cable or power), and fix it before you run "
-    "zpool clear."
-)
+FIND_CAUSE_ADVICE = "Even if SMART passes, first find the cause (disk, cable or power)"
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -255,10 +252,10 @@ def _advise_on_repair(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
         return ""  # SHARED_CAUSE_HINT has the next step
     match = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
     command = match[0] if match else ""
-    if any(map(_has_fault, affected_disks)):
-        return FIND_CAUSE_ADVICE
-    if len(affected_disks) > 1 and command != "zpool online":
-        return FIND_CAUSE_ADVICE
+    has_several_suspects = len(affected_disks) > 1 and command != "zpool online"
+    if has_several_suspects or any(map(_has_fault, affected_disks)):
+        then_repair = command and f", and fix it before you run {command}"
+        return f"{FIND_CAUSE_ADVICE}{then_repair}."
     return command and f"If the disk is healthy, {command} is enough."
 
 

@@ -518,6 +518,22 @@ def test_zpool_clear_is_not_enough_for_checksum_errors_beside_an_offline_disk(de
     assert "is enough" not in problem
 
 
+def test_an_offline_disk_with_errors_still_gets_zpool_online_after_its_cause(find_problem):
+    mirror = build_vdev("mirror-0", "ONLINE", build_disk("BAD", "OFFLINE") | {"write": 5})
+    problem = find_problem('ZFS pool "rpool"', set_layout("rpool", mirror))
+    assert "(disk, cable or power), and fix it before you run zpool online." in problem
+    assert "is enough" not in problem
+    assert "zpool clear" not in problem
+
+
+def test_zpool_clear_is_not_named_unless_zfs_names_it(find_problem):
+    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "FAULTED"))
+    only_replace = set_details("rpool", action="Replace the device using 'zpool replace'.")
+    problem = find_problem('ZFS pool "rpool"', layout, only_replace)
+    assert "first find the cause (disk, cable or power). Replace a failed disk" in problem
+    assert "zpool clear" not in problem
+
+
 def test_zpool_online_is_enough_for_several_healthy_disks_that_are_offline(find_problem):
     layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "OFFLINE", "OFFLINE"))
     problem = find_problem('ZFS pool "rpool"', layout)
