@@ -49,6 +49,7 @@ def test_both_alarms_say_what_a_node_without_quorum_cannot_do(ask, overrides, al
     (problem,) = (problem for problem in problems if alarm in problem)
     assert "A node without quorum makes no backups" in problem
     assert "a machine that is rebooted there through Proxmox stays off" in problem
+    assert "So does a container that is rebooted from inside." in problem
 
 
 def test_the_return_of_the_qdevice_is_noticed(monkeypatch):

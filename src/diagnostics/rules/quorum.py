@@ -16,10 +16,11 @@ from ..explanations.machines import build_isolated_node_error
 from ..explanations.quorum import FORCED_QUORUM_WARNING, explain_two_vote_exceptions
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
-# This speaks of the node, because the other side of a split cluster may have quorum.
+# This speaks of the node, because the other side of a split cluster may have quorum. A
+# container's own reboot is a stop and a new start too (lxc-pve-poststop-hook in pve-container).
 NO_QUORUM_EFFECTS = (
     "A node without quorum makes no backups, and a machine that is rebooted there through Proxmox "
-    "stays off."
+    "stays off. So does a container that is rebooted from inside."
 )
 
 
