@@ -518,11 +518,16 @@ def test_zpool_clear_is_not_enough_for_checksum_errors_beside_an_offline_disk(de
     assert "is enough" not in problem
 
 
-def test_an_offline_disk_with_errors_still_gets_zpool_online_after_its_cause(find_problem):
-    mirror = build_vdev("mirror-0", "ONLINE", build_disk("BAD", "OFFLINE") | {"write": 5})
-    problem = find_problem('ZFS pool "rpool"', set_layout("rpool", mirror))
-    assert "(disk, cable or power), and fix it before you run zpool online." in problem
-    assert "is enough" not in problem
+@pytest.mark.parametrize(
+    ("counter", "advice"),
+    [("write", "and fix it before you run zpool online."), ("cksum", "zpool online is enough.")],
+)
+def test_an_offline_disk_needs_zpool_online_although_zfs_names_zpool_clear(
+    describe_pool, counter, advice
+):
+    disk = build_disk("BAD", "OFFLINE") | {counter: 5}
+    problem = describe_pool("rpool", build_vdev("mirror-0", "ONLINE", disk))
+    assert advice in problem
     assert "zpool clear" not in problem
 
 
