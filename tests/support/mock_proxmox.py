@@ -116,7 +116,7 @@ class MockProxmox:
     ):
         """Add a node with its figures, and with a list of storages that `add_storage` fills.
 
-        A node that only `add_machine` names has neither. The cluster keeps quorum even with
+        Without this call, a machine's node has no figures. The cluster keeps quorum even with
         offline nodes, as with a QDevice. If `responses` has the path nodes/NODE/status, its
         figures win in the list of nodes too.
 
@@ -124,6 +124,7 @@ class MockProxmox:
             status: "online" or "offline". The machines and storages of an offline node have an
                 unknown state, and a power action there is refused.
             cpu: The usage of all `cpus`, as a fraction from 0 to 1.
+            memory_used: In bytes, like `memory_total`.
         """
         self._cluster.nodes[node] = MockNode(status, cpu, cpus, memory_used, memory_total)
 
@@ -133,7 +134,8 @@ class MockProxmox:
         The client caches storages, so add them before the test's first call of a tool or method.
 
         Args:
-            used: In bytes, like `total`. From 90%, the lists report the storage as a problem.
+            used: In bytes, like `total`. From 90%, the storage is a problem, which is in the
+                overview's `attention` and in the other lists' `notes`.
             type: Proxmox's name for the type, such as "lvmthin" or "nfs". A storage of type "pbs"
                 is for backups, and any other is for guest disks.
             shared: Whether the nodes share the storage. Add it to each of them with its own call.
