@@ -252,10 +252,10 @@ def _advise_on_repair(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
         return ""  # SHARED_CAUSE_HINT has the next step
     match = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
     command = match[0] if match else ""
-    # ZFS names zpool clear while any errors are counted, but that leaves an offline disk offline.
-    if command and {disk.get("state") for disk in affected_disks} == {"OFFLINE"}:
-        command = "zpool online"
     has_several_suspects = len(affected_disks) > 1 and command != "zpool online"
+    # ZFS names zpool clear while any errors are counted, but that leaves an offline disk offline.
+    if command and any(disk.get("state") == "OFFLINE" for disk in affected_disks):
+        command = "zpool online"
     if has_several_suspects or any(map(_has_fault, affected_disks)):
         then_repair = command and f", and fix it before you run {command}"
         return f"{FIND_CAUSE_ADVICE}{then_repair}."

@@ -447,6 +447,7 @@ ADVICE_OF_ZFS = (
     "Determine if the device needs to be replaced, and clear the errors using 'zpool clear' or "
     "replace the device with 'zpool replace'."
 )
+REPLACE_ADVICE_OF_ZFS = "Replace the device using 'zpool replace'."  # from zpool_main.c
 
 
 def build_corrupt_disk(serial, state="ONLINE", **fields):
@@ -512,9 +513,11 @@ def test_zpool_clear_is_not_enough_for_a_boot_disk_that_may_have_a_bad_cable(des
     assert "is enough" not in problem
 
 
-def test_zpool_clear_is_not_enough_for_checksum_errors_beside_an_offline_disk(describe_pool):
-    problem = describe_pool("rpool", build_vdev("mirror-0", build_corrupt_disk("A"), "OFFLINE"))
-    assert FIND_CAUSE in problem
+@pytest.mark.parametrize("state", ["ONLINE", "OFFLINE"])
+def test_checksum_errors_beside_an_offline_disk_need_their_cause_found(describe_pool, state):
+    mirror = build_vdev("mirror-0", "ONLINE", build_corrupt_disk("A", state), "OFFLINE")
+    problem = describe_pool("rpool", mirror)
+    assert FIND_CAUSE.replace("zpool clear", "zpool online") in problem
     assert "is enough" not in problem
 
 
@@ -531,9 +534,15 @@ def test_an_offline_disk_needs_zpool_online_although_zfs_names_zpool_clear(
     assert "zpool clear" not in problem
 
 
+def test_zpool_online_is_not_enough_if_zfs_asks_for_a_replacement(find_problem):
+    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "OFFLINE", "UNAVAIL"))
+    only_replace = set_details("rpool", action=REPLACE_ADVICE_OF_ZFS)
+    assert "zpool online" not in find_problem('ZFS pool "rpool"', layout, only_replace)
+
+
 def test_zpool_clear_is_not_named_unless_zfs_names_it(find_problem):
     layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "FAULTED"))
-    only_replace = set_details("rpool", action="Replace the device using 'zpool replace'.")
+    only_replace = set_details("rpool", action=REPLACE_ADVICE_OF_ZFS)
     problem = find_problem('ZFS pool "rpool"', layout, only_replace)
     assert "first find the cause (disk, cable or power). Replace a failed disk" in problem
     assert "zpool clear" not in problem
