@@ -130,6 +130,25 @@ def test_a_separate_host_is_suspected_before_the_ca_or_the_secret(
     assert report.index(error) < report.index(SEPARATE_HOSTS)
 
 
+def test_a_node_that_is_off_does_not_hide_a_separate_host(
+    cluster, separate_host, report_on_urls, refusing_url
+):
+    assert SEPARATE_HOSTS in report_on_urls(cluster.pve.url, separate_host.pve.url, refusing_url)
+
+
+def test_no_separate_host_is_suspected_for_an_expired_token(
+    cluster, separate_host, report_on_urls, monkeypatch
+):
+    async def reject(request):
+        return web.Response(status=401, reason="token 't' access expired", text="")
+
+    separate_host.raw["/version"] = reject
+    monkeypatch.setenv("PROXMOX_VERIFY_SSL", "false")
+    report = report_on_urls(cluster.pve.url, separate_host.pve.url)
+    assert "extend the expiry" in report
+    assert SEPARATE_HOSTS not in report
+
+
 def test_no_separate_host_is_suspected_if_every_url_fails(cluster, separate_host, report_on_urls):
     cluster.pve.apitokens[TOKEN] = "another secret"
     report = report_on_urls(cluster.pve.url, separate_host.pve.url)

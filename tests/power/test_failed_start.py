@@ -5,7 +5,7 @@ import pytest
 from tests.support.faults import add_finished_task, let_qemu_respond, silence_guest_agent
 from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import set_resource, set_response, set_row
-from tests.support.replay import Replay, load_recording
+from tests.support.replay import Replay, load_recording, record_requests
 from tests.support.scenarios import Scenario, power_scenario
 from tests.support.transcripts import run_scenario
 
@@ -385,3 +385,15 @@ def test_a_start_that_ends_in_another_state_does_not_quote_its_log(monkeypatch, 
     answer = resume_hibernated_vm(monkeypatch, qemu_state)
     assert answer.data["status"] == qemu_state
     assert "Proxmox says" not in answer.text
+
+
+@pytest.mark.parametrize("task_type", ["hastart", "qmreboot"])
+def test_a_task_that_only_requests_a_start_is_not_quoted_in_prelaunch(monkeypatch, task_type):
+    recorded = load_action_with_follow_up(task_type)
+    for row in recorded["after"]:
+        if row["path"].endswith("/status/current"):
+            row["data"]["qmpstatus"] = "prelaunch"
+    urls = record_requests(monkeypatch)
+    answer, _ = call(monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type])
+    assert (answer.data["status"], answer.data["finished"]) == ("prelaunch", False)
+    assert not [url for url in urls if "/log" in url]
