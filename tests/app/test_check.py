@@ -139,9 +139,12 @@ def test_a_node_that_is_off_does_not_hide_a_separate_host(
 def test_no_separate_host_is_suspected_for_an_expired_token(
     cluster, separate_host, report_on_urls, monkeypatch
 ):
+    """Only before Proxmox VE 9.1.5 does the error say that the token has expired."""
+
     async def reject(request):
         return web.Response(status=401, reason="token 't' access expired", text="")
 
+    separate_host.pve.apitokens[TOKEN] = cluster.pve.apitokens[TOKEN]
     separate_host.raw["/version"] = reject
     monkeypatch.setenv("PROXMOX_VERIFY_SSL", "false")
     report = report_on_urls(cluster.pve.url, separate_host.pve.url)
