@@ -112,8 +112,8 @@ def _split_machine_row(header: str, row: str, details: Details) -> list[str]:
 def _split_resource_line(line: str) -> list[str]:
     """Split a line that describes a node, storage or disk into the name and the details."""
     name, details = line.split(": ", 1)
-    details, separator, content = details.partition("; for ")
-    return [name, *details.split(", "), *([f"for {content}"] if separator else [])]
+    details, separator, use = details.partition("; ")  # a storage's content, or a disk's use
+    return [name, *details.split(", "), *([use] if separator else [])]
 
 
 def _replace_prefix_with_marker(section_marker: str, line: str) -> tuple[str, str]:

@@ -302,7 +302,7 @@ def merge_identical_storages(storages: list[Storage]) -> list[Storage]:
 
 def format_disk(disk: Disk) -> str:
     """Format a physical disk as one line."""
-    return f"- {disk.device} on {disk.node}: " + join_present(
+    properties = join_present(
         disk.type != "unknown" and disk.type,
         disk.model,
         disk.serial and f"serial {disk.serial}",
@@ -310,6 +310,7 @@ def format_disk(disk: Disk) -> str:
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",
     )
+    return f"- {disk.device} on {disk.node}: {properties}; {disk.use or 'use unknown'}"
 
 
 def _format_used_of_total(total: int, used: int | None) -> str:

@@ -28,6 +28,7 @@ DiskRow = TypedDict(
         "model": str,
         "serial": str,
         "wwn": str,
+        "by_id_link": str,  # a path in /dev/disk/by-id; only for ATA, SCSI and NVMe
         "type": str,
         "size": Number,
         "health": str,
@@ -124,20 +125,6 @@ ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
     "nodes/{node}/disks/lvm", "volume groups", timeout=5.0
 )
-
-
-def fetch_disks(reader: ClusterReader, nodes: Collection[str]) -> list[Disk]:
-    """Return the nodes' physical disks. Disks that fail SMART come first, then the most worn."""
-    disks = [parse_disk(node, row) for node, row in reader.fetch_node_rows(RECENT_DISK_LIST, nodes)]
-    disks.sort(
-        key=lambda disk: (
-            disk.health in HEALTHY_SMART_STATES,
-            -(disk.worn or 0),
-            disk.node,
-            disk.device,
-        )
-    )
-    return disks
 
 
 def parse_disk(node: str, row: DiskRow) -> Disk:

@@ -42,21 +42,16 @@ from ...cluster.storage.storages import (
     fetch_untraced_storages,
 )
 from ...models import Disk, ProxmoxError
-from ...text.formatting import (
-    format_percent,
-    group_by,
-    inflect,
-    join_present,
-    join_truncated,
-)
+from ...text.formatting import format_percent, group_by, join_present, join_truncated
 from ...text.guide import cite_guide
 from ...text.names import format_names_or_count, format_storage_names
 from ...text.sanitize import quote, sanitize
 from ...transport.api import wait_for_all, wait_for_result
 from ...transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool, parse_int
+from ...transport.values import parse_bool
 from ..explanations.boot_disks import advise_on_boot_disk
+from ..explanations.disk_uses import describe_ceph_role
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 # A question about a machine does not wait for sleeping disks.
@@ -117,7 +112,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     for disk, row in disks:
         node_disks = [other for node, other in rows if node == disk.node]
         users = _fetch_users(context, disk.node, row, node_disks)
-        if _describe_ceph_role(row):
+        if describe_ceph_role(row):
             finding = _check_ceph_disk(context, disk, row, users)
         elif users.machines and not _probe_used_by_node(reader, disk.node, row, users):
             finding = _check_disk_of_guests(reader, disk, row, users)
@@ -142,7 +137,7 @@ def _fetch_users(
 def _probe_own_disk(
     reader: ClusterReader, node: str, row: DiskRow, node_disks: list[DiskRow]
 ) -> bool:
-    if parse_bool(row.get("mounted")) or _describe_ceph_role(row):
+    if parse_bool(row.get("mounted")) or describe_ceph_role(row):
         return True
     return any(
         is_certain_member(group.tree, row, node_disks)
@@ -161,7 +156,7 @@ def _probe_own_group(reader: ClusterReader, node: str, row: DiskRow, group: Disk
 
 
 def _check_ceph_disk(context: RuleContext, disk: Disk, row: DiskRow, users: DiskUsers) -> Finding:
-    role = _describe_ceph_role(row)
+    role = describe_ceph_role(row)
     storages = fetch_ceph_storages(context.reader)
     if row.get("used") in (*BOOT_PARTITIONS, "ZFS"):  # Ceph shares it with the system or a pool
         finding = _build_disk_finding(context, disk, row, users)
@@ -243,18 +238,6 @@ def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:
     if is_used and predicts_own_failure(disk, get_smart_problems(row)):
         return Severity.CRITICAL
     return Severity.WARNING
-
-
-def _describe_ceph_role(row: DiskRow) -> str:
-    """Name everything of Ceph that is lost with a disk, or return ""."""
-    ids = map(parse_int, row.get("osdid-list") or [row.get("osdid", -1)])
-    osds = [str(osd) for osd in ids if osd is not None]
-    has_db_or_wal = parse_int(row.get("db")) or parse_int(row.get("wal"))
-    return join_present(
-        osds and f"Ceph {inflect(osds, 'OSD', 'OSDs')} {', '.join(osds)}",
-        has_db_or_wal and "the DB or WAL of Ceph OSDs, which fail with it",
-        separator=" and ",
-    )
 
 
 def _build_disk_finding(

@@ -8,9 +8,9 @@ import pytest
 from tests.support.disks import build_ssd_row, set_disk_list, set_smart_data
 from tests.support.overrides import ensure_response, set_response, set_row, set_storage
 from tests.support.periods import list_section, replay_state
+from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details, set_layout
 
 STATE = "zfs/root-disk-offline"
-POOLS = "/nodes/pve/disks/zfs"
 GUIDE_SECTION = '"Changing a failed bootable device"'
 ROOT_ON_EXT4 = set_row("/nodes", "node", "pve", disk=5 << 30, maxdisk=94 << 30)
 
@@ -23,26 +23,6 @@ def find_problem(monkeypatch):
         return problem
 
     return find_problem
-
-
-def build_disk(serial, state="ONLINE"):
-    return {"name": f"/dev/disk/by-id/ata-Example_SSD_{serial}-part3", "leaf": 1, "state": state}
-
-
-def build_vdev(name, *members):
-    disks = [build_disk(f"D{n}", m) if isinstance(m, str) else m for n, m in enumerate(members)]
-    return {"name": name, "leaf": 0, "state": "DEGRADED", "children": disks}
-
-
-def set_layout(pool, *vdevs, **sections):
-    def override(recorded):
-        set_row(POOLS, "name", pool, health="DEGRADED")(recorded)
-        recorded["before"][f"{POOLS}/{pool}"]["data"]["children"] = [
-            {"name": pool, "state": "DEGRADED", "children": list(vdevs)},
-            *({"name": name, "children": [vdev]} for name, vdev in sections.items()),
-        ]
-
-    return override
 
 
 def wear_out(device):
@@ -452,10 +432,6 @@ REPLACE_ADVICE_OF_ZFS = "Replace the device using 'zpool replace'."  # from zpoo
 
 def build_corrupt_disk(serial, state="ONLINE", **fields):
     return build_disk(serial, state) | {"read": 0, "write": 0, "cksum": 30} | fields
-
-
-def set_details(pool, **fields):
-    return lambda recorded: recorded["before"][f"{POOLS}/{pool}"]["data"].update(fields)
 
 
 @pytest.fixture

@@ -1,0 +1,136 @@
+"""Say what is on a physical disk.
+
+People overwrite a disk because of this text, so it never calls one unused or free. Proxmox's list
+of disks knows nothing of guests, and shows nothing for a disk that a guest uses raw.
+
+A member of a ZFS pool is not traced by an alias, such as a path in /dev/disk/by-path or
+/dev/mapper, or by a name that fits several disks, as in some USB enclosures. Its disk then shows
+only what Proxmox found on it.
+"""
+
+from ...cluster.disks.disks import (
+    ZFS_POOLS,
+    DiskRow,
+    ZfsPool,
+    fetch_zfs_pools,
+    identify_disk,
+    iter_zfs_devices,
+)
+from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
+from ...cluster.disks.zfs_redundancy import LOST_STATES, is_resilvering
+from ...cluster.storage.boot_disks import BOOT_PARTITIONS
+from ...text.formatting import inflect, join_present
+from ...text.sanitize import quote, sanitize
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_int
+from .scrubs import has_running_resilver
+
+ROLES_WITHOUT_DATA = (
+    "cache device",
+    "spare",
+)  # these are never mirrored or resilvered
+UNKNOWN_ZFS_DATA = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file system
+    "ZFS": UNKNOWN_ZFS_DATA,
+    "ZFS reserved": UNKNOWN_ZFS_DATA,
+    "zfs_member": UNKNOWN_ZFS_DATA,
+    "LVM": "holds LVM data",
+    "LVM2_member": "holds LVM data",
+    "linux_raid_member": "holds software RAID data",
+    "partitions": "has partitions",
+    "mounted": "is mounted",
+    "Device Mapper": "used by Device Mapper",
+}
+MAX_PATH_CHARS = 300  # a file name has at most 255
+
+
+def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) -> list[str | None]:
+    """Say what is on each of a node's disks, in their order. None means that it is unknown."""
+    pools = fetch_zfs_pools(reader, [node])
+    are_pools_known = not reader.fetch_error(ZFS_POOLS, node) and all(p.details for p in pools)
+    members = [member for pool in pools for member in iter_zfs_members(pool)]
+    traces = [(member, find_possible_disks(member, disks)) for member in members]
+    uses: list[str | None] = []
+    for disk in disks:
+        key = identify_disk(disk)
+        certain_members = [member for member, keys in traces if keys == {key}]
+        # The list of disks is older than the pools' status, so a new member can look blank in it.
+        may_be_member = not are_pools_known or any(key in keys for _, keys in traces)
+        if use := _describe_roles(disk, certain_members) or _describe_contents(disk):
+            uses.append(use)
+        elif may_be_member:
+            uses.append(None)
+        else:
+            uses.append(_describe_blank_disk(disk, disks))
+    return uses
+
+
+def describe_ceph_role(disk: DiskRow) -> str:
+    """Name everything of Ceph that is lost with a disk, or return ""."""
+    ids = map(parse_int, disk.get("osdid-list") or [disk.get("osdid", -1)])
+    osds = [str(osd) for osd in ids if osd is not None]
+    has_db_or_wal = parse_int(disk.get("db")) or parse_int(disk.get("wal"))
+    return join_present(
+        osds and f"Ceph {inflect(osds, 'OSD', 'OSDs')} {', '.join(osds)}",
+        has_db_or_wal and "the DB or WAL of Ceph OSDs, which fail with it",
+        separator=" and ",
+    )
+
+
+def _describe_roles(disk: DiskRow, members: list[ZfsMember]) -> str:
+    """Name every role, so that a boot disk with a cache partition does not look dispensable."""
+    ceph_role = describe_ceph_role(disk)
+    return join_present(
+        *map(_describe_member, members),
+        ceph_role and f"used for {ceph_role}",
+        disk.get("used") in BOOT_PARTITIONS and "has a boot partition",
+        separator="; ",
+    )
+
+
+def _describe_member(member: ZfsMember) -> str:
+    state = member.device.get("state")
+    place = _describe_place(member)
+    # ZFS calls such a disk ONLINE. It also marks a complete disk on which it repairs a block.
+    if is_resilvering(member.device):
+        return f"resilvering in {place}, so its data may be incomplete"
+    text = f"{sanitize(state)} in {place}"
+    holds_data = state not in LOST_STATES and member.role not in ROLES_WITHOUT_DATA
+    if holds_data and _has_unmarked_resilver(member.pool):
+        text += ", but its data may be incomplete: ZFS does not yet show which disk it resilvers"
+    return text
+
+
+def _describe_place(member: ZfsMember) -> str:
+    """Example: mirror-1 of ZFS pool "tank" as a log device."""
+    is_unprotected = not member.vdev and member.role not in ROLES_WITHOUT_DATA
+    return join_present(
+        member.vdev and f"{sanitize(member.vdev)} of",
+        f"ZFS pool {quote(member.pool.name)}",
+        member.role and f"as a {member.role}",
+        is_unprotected and "without mirror or parity",
+        separator=" ",
+    )
+
+
+def _has_unmarked_resilver(pool: ZfsPool) -> bool:
+    """Whether a resilver has written nothing yet, so that the new disk looks like any other."""
+    devices = (device for _, device in iter_zfs_devices(pool.details))
+    return has_running_resilver(pool) and not any(map(is_resilvering, devices))
+
+
+def _describe_contents(disk: DiskRow) -> str:
+    """Say what Proxmox found on a disk, or return "" if it found nothing."""
+    used = sanitize(disk.get("used") or "", 40)
+    return used and DESCRIPTION_BY_USED.get(used, f"holds {used}")
+
+
+def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow]) -> str:
+    link = disk.get("by_id_link")
+    # Disks with the same serial number all report a link that leads to only one of them.
+    claimants = {identify_disk(other) for other in disks if other.get("by_id_link") == link}
+    return join_present(
+        "no partitions or file system found, but a guest may use it",
+        link and len(claimants) == 1 and f"path {sanitize(link, MAX_PATH_CHARS)}",
+        separator="; ",
+    )

@@ -1,0 +1,230 @@
+"""Test what list_storage says is on each physical disk.
+
+The states are those of the real host in tests/recordings/zfs, or change them. Its disk /dev/sda has
+the serial number HDD0001, /dev/sdg has HDD0002, and the blank /dev/sdb has HDD0003.
+"""
+
+import re
+
+import pytest
+
+from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.overrides import set_response, set_row, use_health_recording
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details, set_layout
+
+DISKS = "/nodes/pve/disks/list"
+IN_MIRROR = 'in mirror-0 of ZFS pool "tank"'
+BLANK = "no partitions or file system found, but a guest may use it"
+PATH_OF_SDB = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0003"
+UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+RUNNING_RESILVER = "resilver in progress since Thu Dec 17 18:56:31 2026"
+
+
+def read_uses(answer):
+    """Return each disk's use by its name. Both forms must agree, and call no disk free."""
+    uses = {}
+    for disk, row in zip(answer.data["disks"], list_section(answer, "Disks"), strict=True):
+        assert row.endswith(f"; {disk['use'] or 'use unknown'}")
+        assert not re.search("unused|free|not in use", row)
+        uses[disk["device"].removeprefix("/dev/")] = disk["use"]
+    return uses
+
+
+@pytest.fixture
+def list_uses(monkeypatch):
+    def list_uses(*overrides, state="healthy"):
+        answer = replay_state(monkeypatch, f"zfs/{state}", -1, *overrides, tool="list_storage")
+        return read_uses(answer)
+
+    return list_uses
+
+
+def change_disk(name, **fields):
+    return set_row(DISKS, "devpath", f"/dev/{name}", **fields)
+
+
+def set_second_member(member):
+    """Put a member beside /dev/sda in the mirror of the pool "tank"."""
+    return set_layout("tank", build_vdev("mirror-0", build_disk("HDD0001"), member))
+
+
+def test_each_disk_of_a_real_host_has_its_use(list_uses):
+    uses = list_uses()
+    assert uses["sda"] == uses["sdg"] == f"ONLINE {IN_MIRROR}"
+    assert uses["sde"] == uses["sdf"] == uses["sdh"] == 'ONLINE in raidz1-0 of ZFS pool "media"'
+    assert uses["sdj"] == 'ONLINE in mirror-0 of ZFS pool "rpool"; has a boot partition'
+    assert uses["sdb"] == f"{BLANK}; path {PATH_OF_SDB}"
+    assert uses["sdi"] == "holds LVM data"
+    assert uses["vda"] == "holds ext4"
+
+
+def test_each_member_has_its_own_state(list_uses):
+    uses = list_uses(state="root-disk-offline")
+    assert uses["sdj"].startswith('ONLINE in mirror-0 of ZFS pool "rpool"')
+    assert uses["sdk"].startswith('OFFLINE in mirror-0 of ZFS pool "rpool"')
+
+
+def test_the_only_copy_differs_from_the_failed_disk_and_from_its_replacement(list_uses):
+    uses = list_uses(set_second_member(build_disk("HDD0002", "FAULTED")))
+    assert uses["sda"] == f"ONLINE {IN_MIRROR}"
+    assert uses["sdg"] == f"FAULTED {IN_MIRROR}"
+    assert uses["sdb"].startswith(BLANK)
+
+
+def test_a_stripe_does_not_look_like_a_mirror(list_uses):
+    uses = list_uses(set_layout("tank", build_disk("HDD0001"), build_disk("HDD0002")))
+    assert uses["sda"] == uses["sdg"] == 'ONLINE in ZFS pool "tank" without mirror or parity'
+
+
+@pytest.mark.parametrize("group", ["replacing-0", "spare-0"])
+def test_a_single_disk_and_its_successor_are_no_mirror(list_uses, group):
+    uses = list_uses(set_layout("tank", build_vdev(group, build_disk("HDD0001"), "ONLINE")))
+    assert uses["sda"] == 'ONLINE in ZFS pool "tank" without mirror or parity'
+
+
+def test_a_draid_group_has_parity(list_uses):
+    draid = build_vdev("draid1:2d:3c:0s-0", build_disk("HDD0001"), "ONLINE", "ONLINE")
+    uses = list_uses(set_layout("tank", draid))
+    assert uses["sda"] == 'ONLINE in draid1:2d:3c:0s-0 of ZFS pool "tank"'
+
+
+def test_log_and_cache_devices_have_their_roles(list_uses):
+    uses = list_uses(state="log-and-cache-failed")
+    assert uses["sdc"] == 'REMOVED in ZFS pool "tank" as a log device without mirror or parity'
+    assert uses["sdd"] == 'REMOVED in ZFS pool "tank" as a cache device'
+
+
+def test_a_mirrored_special_device_has_its_group_and_its_role(list_uses):
+    special = build_vdev("mirror-1", build_disk("HDD0002"), "ONLINE")
+    uses = list_uses(set_layout("tank", build_disk("HDD0001"), special=special))
+    assert uses["sdg"] == 'ONLINE in mirror-1 of ZFS pool "tank" as a special device'
+
+
+def test_a_spare_that_is_in_use_is_also_in_its_mirror(list_uses):
+    group = build_vdev("spare-1", "FAULTED", build_disk("HDD0003"))
+    mirror = build_vdev("mirror-0", "ONLINE", group)
+    uses = list_uses(set_layout("tank", mirror, spares=build_disk("HDD0003", "INUSE")))
+    assert uses["sdb"] == f'ONLINE {IN_MIRROR}; INUSE in ZFS pool "tank" as a spare'
+
+
+def test_a_disk_that_is_being_resilvered_is_no_complete_copy(ask):
+    disks = [build_ssd_row(f"/dev/{name}", name.upper(), used="ZFS") for name in ("sdd", "sdf")]
+    state = use_health_recording("zfs", "the disk is being replaced"), set_disk_list(*disks)
+    assert read_uses(ask(*state, tool="list_storage")) == {
+        "sdd": f"resilvering {IN_MIRROR}, so its data may be incomplete",
+        "sdf": f"ONLINE {IN_MIRROR}",
+    }
+
+
+def test_no_member_looks_complete_until_zfs_marks_the_disk_that_it_resilvers(list_uses):
+    mirror = build_vdev("mirror-0", build_disk("HDD0001"), build_disk("HDD0003"))
+    uses = list_uses(
+        set_layout("tank", mirror, cache=build_disk("HDD0005")),
+        set_details("tank", scan=RUNNING_RESILVER),
+    )
+    assert uses["sda"] == uses["sdb"]
+    assert uses["sdb"].startswith(f"ONLINE {IN_MIRROR}, but its data may be incomplete")
+    assert "resilver" in uses["sdb"]
+    assert "resilver" not in uses["sdd"] + uses["sde"]  # the cache, and a disk of another pool
+
+
+def test_a_scrub_does_not_make_a_member_incomplete(list_uses):
+    scrub = set_details("tank", scan="scrub in progress since Thu Dec 17 18:56:48 2026")
+    assert list_uses(scrub)["sda"] == f"ONLINE {IN_MIRROR}"
+
+
+def test_the_disks_of_a_pool_that_is_not_imported_may_be_a_guests(list_uses):
+    pools = build_recorded_call("zfs/pool-not-imported").recorded["before"][POOLS]["data"]
+    uses = list_uses(set_response(POOLS, pools))  # that state itself withholds the list of disks
+    assert uses["sda"] == uses["sdg"] == UNKNOWN_POOL
+
+
+def test_the_pools_status_wins_over_the_older_list_of_disks(list_uses):
+    uses = list_uses(change_disk("sda", used="ext4"), state="log-and-cache-failed")
+    assert uses["sda"] == uses["sdb"] == f"ONLINE {IN_MIRROR}"
+    assert uses["sdg"] == UNKNOWN_POOL  # /dev/sdb has replaced it
+
+
+@pytest.mark.parametrize("path", [POOLS, f"{POOLS}/tank"])
+def test_no_disk_is_blank_if_a_pool_could_not_be_read(list_uses, path):
+    uses = list_uses(set_response(path, None, 500, "got timeout"))
+    assert uses["sdb"] is None
+    assert uses["sda"] == UNKNOWN_POOL
+    assert uses["vda"] == "holds ext4"
+
+
+def test_the_pools_of_one_node_say_nothing_about_another_nodes_disks(ask):
+    answer = ask(
+        use_health_recording("zfs", "healthy, scrubbed"),
+        set_response("/nodes/pve3/disks/zfs", None, 500, "got timeout"),
+        set_disk_list(build_ssd_row("/dev/sdd", "NEW", used=None), node="pve2"),
+        tool="list_storage",
+    )
+    assert read_uses(answer) == {"sdd": BLANK}
+
+
+@pytest.mark.parametrize("state", ["OFFLINE", "FAULTED", "UNAVAIL", "REMOVED"])
+def test_a_lost_member_is_not_traced_by_a_name_that_the_kernel_reuses(list_uses, state):
+    member = build_disk("", state) | {"name": "/dev/sdb1"}
+    assert list_uses(set_second_member(member))["sdb"].startswith(BLANK)
+
+
+@pytest.mark.parametrize(
+    ("path", "use"),
+    [
+        ("/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0002-part1", f"UNAVAIL {IN_MIRROR}"),
+        ("/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0002-part1/old", UNKNOWN_POOL),
+        ("/dev/sdg1", UNKNOWN_POOL),
+    ],
+)
+def test_a_member_that_was_missing_at_the_import_is_traced_by_its_id(list_uses, path, use):
+    member = {"name": "15890748684265552875", "leaf": 1, "state": "UNAVAIL", "msg": f"was {path}"}
+    assert list_uses(set_second_member(member))["sdg"] == use
+
+
+def test_a_name_that_fits_several_disks_makes_none_a_member_or_blank(list_uses):
+    uses = list_uses(change_disk("sdb", serial="HDD0002"))
+    assert uses["sdg"] == UNKNOWN_POOL
+    assert uses["sdb"] is None
+
+
+def test_both_paths_to_one_disk_show_its_pool(list_uses):
+    same_disk = {"serial": "HDD0002", "wwn": "0x5000c500a1b2c3d4"}
+    uses = list_uses(change_disk("sdb", **same_disk), change_disk("sdg", **same_disk))
+    assert uses["sdb"] == uses["sdg"] == f"ONLINE {IN_MIRROR}"
+
+
+def test_a_blank_disk_has_no_path_that_may_lead_to_another_disk(list_uses):
+    assert list_uses(change_disk("sdi", by_id_link=PATH_OF_SDB))["sdb"] == BLANK
+
+
+def test_a_cache_partition_does_not_hide_a_disks_other_roles(list_uses):
+    layout = set_layout("tank", build_disk("HDD0001"), cache=build_disk("HDD0009"))
+    assert list_uses(layout, change_disk("sdi", used="BIOS boot", osdid=3))["sdi"] == (
+        'ONLINE in ZFS pool "tank" as a cache device; used for Ceph OSD 3; has a boot partition'
+    )
+
+
+def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
+    fields_by_use = [
+        ("used for Ceph OSD 0", {"osdid": 0}),
+        ("used for the DB or WAL of Ceph OSDs, which fail with it", {"db": 2}),
+        ("has a boot partition", {"used": "BIOS boot"}),
+        ("has a boot partition", {"used": "EFI"}),
+        ("has partitions", {"used": "partitions"}),
+        ("is mounted", {"used": "mounted"}),
+        ("used by Device Mapper", {"used": "Device Mapper"}),
+        ("holds software RAID data", {"used": "linux_raid_member"}),
+        ("holds LVM data", {"used": "LVM2_member"}),
+        ("holds xfs", {"used": "xfs"}),
+        (UNKNOWN_POOL, {"used": "zfs_member"}),
+        (UNKNOWN_POOL, {"used": "ZFS reserved"}),
+        (BLANK, {"used": None}),
+    ]
+    disks = [
+        build_ssd_row(f"/dev/sd{letter}", letter.upper(), **fields)
+        for letter, (_, fields) in zip("abcdefghijklm", fields_by_use, strict=True)
+    ]
+    uses = read_uses(ask(set_disk_list(*disks), tool="list_storage"))
+    assert list(uses.values()) == [use for use, _ in fields_by_use]
