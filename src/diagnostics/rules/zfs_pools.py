@@ -5,7 +5,6 @@ the pool's name, as in /tank/films. If that fails for a storage, a damaged pool 
 concern" it.
 """
 
-import re
 from collections.abc import Iterator
 
 from ...cluster.disks.disks import (
@@ -47,7 +46,6 @@ from ..explanations.scrubs import describe_running_scans, has_running_resilver, 
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
 ZFS_ERROR_KINDS = {"read": "read", "write": "write", "cksum": "checksum"}
-ZFS_REPAIR_COMMAND = re.compile("zpool (online|clear)")
 NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
@@ -57,7 +55,10 @@ SHARED_CAUSE_HINT = (
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
 )
 # With a bad cable, the disk is healthy but the fault remains, and zpool clear erases the evidence.
-FIND_CAUSE_ADVICE = "Even if SMART passes, first find the cause (disk, cable or power)"
+FIND_CAUSE_ADVICE = (
+    "Even if SMART passes, find the cause (disk, cable or power) before you clear the errors or "
+    "reuse a disk."
+)
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
@@ -67,15 +68,11 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     is_healthy = all(pool.details for pool in pools)
     for pool in pools:
         if problem := _describe_pool_problem(pool):
-            is_boot_pool = probe_boot_pool(reader, pool.node, pool.name)
             text = join_present(
                 problem,
                 _describe_lost_redundancy(pool),
                 _describe_unprotected_disks(pool),
-                _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
-                _may_have_shared_cause(pool) and SHARED_CAUSE_HINT,
-                is_boot_pool and f"Node {pool.node} boots from this pool.",
-                _advise_on_boot_pool(pool) if is_boot_pool else _quote_zfs(pool),
+                _advise_on_pool(pool, probe_boot_pool(reader, pool.node, pool.name)),
                 separator=" ",
             )
             is_healthy = False
@@ -165,7 +162,14 @@ def _describe_lost_redundancy(pool: ZfsPool) -> str:
     if not vdevs:
         return ""
     names = join_truncated(vdev["name"] for vdev in vdevs)
-    return f"No redundancy is left in {names}: if another disk there fails, the pool is lost."
+    text = f"No redundancy is left in {names}: if another disk there fails, the pool is lost."
+    return text if _is_pool_resilvering(pool) else f"{text} No resilver is running."
+
+
+def _is_pool_resilvering(pool: ZfsPool) -> bool:
+    """After a sequential resilver, ZFS prints several scans, and Proxmox keeps only the last."""
+    devices = (device for _, device in iter_zfs_devices(pool.details))
+    return has_running_resilver(pool) or any(map(is_resilvering, devices))
 
 
 def _describe_unprotected_disks(pool: ZfsPool) -> str:
@@ -206,60 +210,91 @@ def _shows_failure(device: DeviceTree) -> bool:
     Checksum errors alone can make a healthy disk DEGRADED. A reboot resets the counts of errors,
     but not that state.
     """
-    return _has_fault(device) or device.get("state") not in WORKING_ZFS_DISK_STATES
+    return _has_io_errors(device) or device.get("state") not in WORKING_ZFS_DISK_STATES
 
 
-def _has_fault(device: DeviceTree) -> bool:
-    """Whether a disk is FAULTED, or has read or write errors."""
-    has_io_errors = any(parse_number(device.get(counter)) for counter in ("read", "write"))
-    return has_io_errors or device.get("state") == "FAULTED"
+def _has_io_errors(device: DeviceTree) -> bool:
+    return any(parse_number(device.get(counter)) for counter in ("read", "write"))
 
 
-def _quote_zfs(pool: ZfsPool, with_action: bool = True) -> str:
-    action = pool.details.get("action") if with_action else ""
+def _is_only_offline(device: DeviceTree) -> bool:
+    return device.get("state") == "OFFLINE" and not _has_io_errors(device)
+
+
+def _list_affected_data_disks(pool: ZfsPool) -> list[DeviceTree]:
+    data_disks = (device for role, device in iter_zfs_devices(pool.details) if not role)
+    return list(filter(_describe_device_problem, data_disks))
+
+
+def _advise_on_pool(pool: ZfsPool, is_boot_pool: bool) -> str:
+    """Give the next steps. The disks' own states decide how to repair them.
+
+    ZFS's advice is about only the worst state in a pool, so its command can be wrong for another
+    disk. An offline disk comes first, because it may be the good one.
+    """
+    disks = _list_disks_to_repair(pool, is_boot_pool)
+    offline_disks = [disk for disk in disks if _is_only_offline(disk)]
+    other_disks = [disk for disk in disks if not _is_only_offline(disk)]
+    has_unknown_cause = len(other_disks) > 1 or any(map(_shows_failure, other_disks))
+    may_have_shared_cause = _may_have_shared_cause(pool)
+    return join_present(
+        _advise_on_offline_disks(offline_disks),
+        _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
+        may_have_shared_cause and SHARED_CAUSE_HINT,
+        is_boot_pool and f"Node {pool.node} boots from this pool.",
+        _quote_zfs(pool, is_boot_pool),
+        has_unknown_cause and not may_have_shared_cause and FIND_CAUSE_ADVICE,
+        is_boot_pool and _advise_on_boot_disks(pool),
+        separator=" ",
+    )
+
+
+def _list_disks_to_repair(pool: ZfsPool, is_boot_pool: bool) -> list[DeviceTree]:
+    """Return the affected data disks, or none if the pool as a whole has another next step.
+
+    A failed pool needs zpool clear, as ZFS says, and a resilver needs time. A boot pool without a
+    mirror or parity needs a backup.
+    """
+    if pool.health in FAILED_ZFS_POOL_STATES or _is_pool_resilvering(pool):
+        return []
+    if is_boot_pool and not any(iter_redundant_vdevs(pool.details)):
+        return []
+    return _list_affected_data_disks(pool)
+
+
+def _advise_on_offline_disks(disks: list[DeviceTree]) -> str:
+    if not disks:
+        return ""
+    names = join_truncated(sanitize(disk.get("name")) for disk in disks)
+    verb, pronoun = inflect(disks, "is", "are"), inflect(disks, "it", "them")
+    return f"If {names} {verb} healthy, bring {pronoun} back with zpool online."
+
+
+def _quote_zfs(pool: ZfsPool, is_boot_pool: bool) -> str:
+    """Omit ZFS's advice to replace a boot disk, which would leave the new disk unbootable."""
+    action = pool.details.get("action")
+    if is_boot_pool and _list_affected_data_disks(pool) and "replace" in str(action).lower():
+        action = ""
     text = join_present(pool.details.get("status"), action, separator=" ")
     return text and f"ZFS says: {quote(sanitize(text, 500))}"
 
 
-def _advise_on_boot_pool(pool: ZfsPool) -> str:
-    """ZFS's own advice to replace a disk would leave the new disk unbootable."""
-    data_disks = [device for role, device in iter_zfs_devices(pool.details) if not role]
-    affected_disks = list(filter(_describe_device_problem, data_disks))
-    if pool.details and not affected_disks:
-        return _quote_zfs(pool)
-    action = str(pool.details.get("action"))
-    quotation = _quote_zfs(pool, with_action="replace" not in action.lower())
-    if any(map(is_resilvering, data_disks)):
-        advice = RESILVERING_BOOT_DISK_ADVICE
-    elif pool.details and not any(iter_redundant_vdevs(pool.details)):
-        advice = "Back up the pool's data, and check the disk's SMART values."
-    else:
-        advice = _advise_on_redundant_boot_disks(pool, affected_disks)
-    return join_present(quotation, advice, separator=" ")
-
-
-def _advise_on_redundant_boot_disks(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
-    """Say how to repair or replace the disks. There are none if the pool's details are unknown."""
-    if not affected_disks or any(map(_shows_failure, affected_disks)):
-        replacement = advise_on_boot_disk("a failed disk")
-    else:
-        replacement = SUSPECT_BOOT_DISK_ADVICE
-    return join_present(_advise_on_repair(pool, affected_disks), replacement, separator=" ")
-
-
-def _advise_on_repair(pool: ZfsPool, affected_disks: list[DeviceTree]) -> str:
-    if _may_have_shared_cause(pool):
-        return ""  # SHARED_CAUSE_HINT has the next step
-    match = ZFS_REPAIR_COMMAND.search(str(pool.details.get("action")))
-    command = match[0] if match else ""
-    has_several_suspects = len(affected_disks) > 1 and command != "zpool online"
-    # ZFS names zpool clear while any errors are counted, but that leaves an offline disk offline.
-    if command and any(disk.get("state") == "OFFLINE" for disk in affected_disks):
-        command = "zpool online"
-    if has_several_suspects or any(map(_has_fault, affected_disks)):
-        then_repair = command and f", and fix it before you run {command}"
-        return f"{FIND_CAUSE_ADVICE}{then_repair}."
-    return command and f"If the disk is healthy, {command} is enough."
+def _advise_on_boot_disks(pool: ZfsPool) -> str:
+    if not pool.details:
+        return advise_on_boot_disk("a failed disk")
+    disks = _list_affected_data_disks(pool)
+    if not disks:
+        return ""
+    if any(map(is_resilvering, disks)):
+        return RESILVERING_BOOT_DISK_ADVICE
+    if not any(iter_redundant_vdevs(pool.details)):
+        return "Back up the pool's data, and check the disk's SMART values."
+    if any(map(_shows_failure, disks)):
+        return advise_on_boot_disk("a failed disk")
+    # The disks work, and have at most checksum errors. With damaged files, ZFS names no command.
+    if len(disks) == 1 and "zpool clear" in str(pool.details.get("action")):
+        return f"If the disk is healthy, zpool clear is enough. {SUSPECT_BOOT_DISK_ADVICE}"
+    return SUSPECT_BOOT_DISK_ADVICE
 
 
 def _describe_device_problem(device: DeviceTree) -> str:

@@ -33,7 +33,7 @@ def test_a_degraded_boot_mirror_gets_the_guides_procedure(find_problem):
     problem = find_problem('ZFS pool "rpool"')
     assert "No redundancy is left in mirror-0" in problem
     assert "Node pve boots from this pool." in problem
-    assert "If the disk is healthy, zpool online is enough." in problem
+    assert "SSD0002-part3 is healthy, bring it back with zpool online." in problem
     assert GUIDE_SECTION in problem
     assert "one disk at a time" in problem
     assert "proxmox-boot-tool" in problem
@@ -416,8 +416,8 @@ def test_a_bad_disk_without_redundancy_must_not_be_pulled(find_problem, layout, 
 
 SHARED_CAUSE = "can come from something shared: memory, controller, cables or power."
 FIND_CAUSE = (
-    "Even if SMART passes, first find the cause (disk, cable or power), and fix it before you run "
-    "zpool clear."
+    "Even if SMART passes, find the cause (disk, cable or power) before you clear the errors or "
+    "reuse a disk."
 )
 CONDITIONAL_PROCEDURE = (
     f"If a disk turns out to be faulty, replace it as described under {GUIDE_SECTION}"
@@ -427,7 +427,6 @@ ADVICE_OF_ZFS = (
     "Determine if the device needs to be replaced, and clear the errors using 'zpool clear' or "
     "replace the device with 'zpool replace'."
 )
-REPLACE_ADVICE_OF_ZFS = "Replace the device using 'zpool replace'."  # from zpool_main.c
 
 
 def build_corrupt_disk(serial, state="ONLINE", **fields):
@@ -489,52 +488,10 @@ def test_zpool_clear_is_not_enough_for_a_boot_disk_that_may_have_a_bad_cable(des
     assert "is enough" not in problem
 
 
-@pytest.mark.parametrize("state", ["ONLINE", "OFFLINE"])
-def test_checksum_errors_beside_an_offline_disk_need_their_cause_found(describe_pool, state):
-    mirror = build_vdev("mirror-0", "ONLINE", build_corrupt_disk("A", state), "OFFLINE")
-    problem = describe_pool("rpool", mirror)
-    assert FIND_CAUSE.replace("zpool clear", "zpool online") in problem
-    assert "is enough" not in problem
-
-
-@pytest.mark.parametrize(
-    ("counter", "advice"),
-    [("write", "and fix it before you run zpool online."), ("cksum", "zpool online is enough.")],
-)
-def test_an_offline_disk_needs_zpool_online_although_zfs_names_zpool_clear(
-    describe_pool, counter, advice
-):
-    disk = build_disk("BAD", "OFFLINE") | {counter: 5}
-    problem = describe_pool("rpool", build_vdev("mirror-0", "ONLINE", disk))
-    assert advice in problem
-    assert "zpool clear" not in problem
-
-
-def test_zpool_online_is_not_enough_if_zfs_asks_for_a_replacement(find_problem):
-    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "OFFLINE", "UNAVAIL"))
-    only_replace = set_details("rpool", action=REPLACE_ADVICE_OF_ZFS)
-    assert "zpool online" not in find_problem('ZFS pool "rpool"', layout, only_replace)
-
-
-def test_zpool_clear_is_not_named_unless_zfs_names_it(find_problem):
-    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "FAULTED"))
-    only_replace = set_details("rpool", action=REPLACE_ADVICE_OF_ZFS)
-    problem = find_problem('ZFS pool "rpool"', layout, only_replace)
-    assert "first find the cause (disk, cable or power). Replace a failed disk" in problem
-    assert "zpool clear" not in problem
-
-
-def test_zpool_online_is_enough_for_several_healthy_disks_that_are_offline(find_problem):
-    layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "OFFLINE", "OFFLINE"))
-    problem = find_problem('ZFS pool "rpool"', layout)
-    assert "If the disk is healthy, zpool online is enough." in problem
-    assert "find the cause" not in problem
-
-
 def test_a_removed_boot_disk_has_failed(find_problem):
     layout = set_layout("rpool", build_vdev("mirror-0", "ONLINE", "REMOVED"))
     problem = find_problem('ZFS pool "rpool"', layout)
-    assert "zpool online is enough. Replace a failed disk as described" in problem
+    assert f"{FIND_CAUSE} Replace a failed disk as described" in problem
 
 
 def test_checksum_errors_on_one_boot_disk_do_not_mean_that_it_has_failed(describe_pool):
