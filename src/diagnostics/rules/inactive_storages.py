@@ -43,6 +43,13 @@ FINGERPRINT_ADVICE = (
     "Check the Backup Server's new certificate, then update the storage's fingerprint in "
     "Datacenter > Storage."
 )
+# Proxmox mounts a share only if it is not mounted, and a stale mount still is. Unlike umount -f and
+# umount -l, a plain umount refuses a mount that is in use.
+STALE_MOUNT_HINT = (
+    "If it calls the directory unreachable although the server works, one possible cause is a "
+    "stale mount, which Proxmox renews only after you run umount on that directory."
+)
+STALE_MOUNT_TYPES = ("nfs", "cifs")
 THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(7) describes."
 
 
@@ -125,8 +132,10 @@ def _describe_blocked_lvm(nodes: list[str]) -> str:
 
 def _explain_own_fault(context: RuleContext, storage: Storage, nodes: list[str]) -> str:
     failure = ""
-    advice = _explain_how_to_check(context, nodes)
     task = _fetch_current_failure(context, storage.storage, nodes)
+    is_server_offline = task is not None and "is not online" in str(task.status)
+    may_be_stale = storage.type in STALE_MOUNT_TYPES and not is_server_offline
+    advice = _explain_how_to_check(context, nodes, may_be_stale)
     if task and task.status:
         when = context.reader.fetch_time_formatter().format_when(task.end_time)
         failure = f"A task on {task.node} failed {when}: {quote(task.status)}."
@@ -138,11 +147,14 @@ def _explain_own_fault(context: RuleContext, storage: Storage, nodes: list[str])
     return join_present(failure, advice, separator=" ")
 
 
-def _explain_how_to_check(context: RuleContext, nodes: list[str]) -> str:
+def _explain_how_to_check(
+    context: RuleContext, nodes: list[str], may_be_stale: bool = False
+) -> str:
     statuses = [status for status in context.fetch_storage_statuses() if status.node in nodes]
     if any(probe_may_have_dead_mount(context.reader, status) for status in statuses):
         return advise_on_dead_mount(nodes)
-    return format_command_advice(nodes, "pvesm status")
+    advice = format_command_advice(nodes, "pvesm status")
+    return f"{advice} {STALE_MOUNT_HINT}" if may_be_stale else advice
 
 
 def _advise_on_error(error: str, nodes: list[str]) -> str:

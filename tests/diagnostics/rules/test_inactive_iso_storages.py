@@ -2,6 +2,7 @@
 
 import pytest
 
+from src.diagnostics.rules.inactive_storages import STALE_MOUNT_HINT
 from tests.support.faults import delay_response
 from tests.support.overrides import (
     ensure_response,
@@ -17,11 +18,12 @@ from tests.support.transcripts import run_scenario
 ISO = "nas:iso/debian-13.iso,media=cdrom,size=2M"
 RUNNING_VM = "/nodes/pve/qemu/101/config?current=1"  # recorded with that ISO in ide2
 STOPPED_VM = "/nodes/pve/qemu/103/config"
-PLAIN_WARNING = 'WARNING: Storage "nas" (nfs) is inactive on pve. Run pvesm status on pve.'
+NEXT_STEP = f"Run pvesm status on pve. {STALE_MOUNT_HINT}"
+PLAIN_WARNING = f'WARNING: Storage "nas" (nfs) is inactive on pve. {NEXT_STEP}'
 ISO_WARNING = (
     'WARNING: Storage "nas" (nfs) is inactive on pve. VM 101 (db) has an ISO from this storage in '
     "ide2, so its next start, also in a reboot, can fail without the storage. "
-    "Run pvesm status on pve."
+    f"{NEXT_STEP}"
 )
 
 
@@ -70,7 +72,7 @@ def test_running_and_stopped_vms_share_the_sentence(run):
     assert find_warning(answer) == (
         'WARNING: Storage "nas" (nfs) is inactive on pve. These VMs have an ISO from this storage, '
         "so their next start, also in a reboot, can fail without the storage: VM 101 (db) in ide2, "
-        "VM 103 (legacy) in ide2 and sata0. Run pvesm status on pve."
+        f"VM 103 (legacy) in ide2 and sata0. {NEXT_STEP}"
     )
 
 

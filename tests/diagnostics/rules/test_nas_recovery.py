@@ -9,9 +9,16 @@ from tests.support.faults import delay_response
 from tests.support.faulty_host import SILENCE, start_faulty_host
 from tests.support.overrides import set_row, set_storage
 from tests.support.periods import list_section, replay_state
-from tests.support.tasks import DAY
+from tests.support.tasks import DAY, add_task
 
 STORAGES = "/nodes/pve/storage"
+UNREACHABLE = (
+    "unable to activate storage 'nas' - directory '/mnt/pve/nas' does not exist or is unreachable"
+)
+STALE_MOUNT = (
+    "If it calls the directory unreachable although the server works, one possible cause is a "
+    "stale mount, which Proxmox renews only after you run umount on that directory."
+)
 
 
 @pytest.fixture
@@ -44,6 +51,39 @@ def test_no_command_touches_a_directory_that_has_just_become_inactive(replay):
     assert problem.endswith("Check the storage's server or disk. Run journalctl -k on pve.")
     assert "Run pvesm status" in replay("shares-off", 1).text
     assert "pvesm status" not in replay("shares-off", 1, set_storage("usb", active=0)).text
+
+
+def find_warning(answer, storage):
+    start = f'WARNING: Storage "{storage}"'
+    (warning,) = (line for line in list_section(answer, "Problems") if line.startswith(start))
+    return warning
+
+
+@pytest.mark.parametrize("storage_type", ["nfs", "cifs", "pbs", "iscsi"])
+def test_only_an_inactive_nfs_or_cifs_share_may_be_a_stale_mount(replay, storage_type):
+    warning = find_warning(replay("shares-off", 1, set_storage("nas", type=storage_type)), "nas")
+    hint = f" {STALE_MOUNT}" if storage_type in ("nfs", "cifs") else ""
+    assert warning.endswith(f"Run pvesm status on pve.{hint}")
+
+
+def test_no_umount_is_advised_while_a_mount_may_hang(replay):
+    warning = find_warning(replay("shares-off", 1, set_storage("usb", active=0)), "nas")
+    assert warning.endswith("Run journalctl -k on pve.")
+
+
+@pytest.mark.parametrize(
+    ("error", "may_be_stale"),
+    [("storage 'nas' is not online", False), (UNREACHABLE, True)],
+)
+def test_a_share_whose_server_is_not_online_is_no_stale_mount(replay, error, may_be_stale):
+    def fail_start(recorded):
+        task = {"upid": "UPID:pve:1:qmstart:101:", "node": "pve", "type": "qmstart", "id": "101"}
+        task |= {"starttime": recorded["now"] - 2, "endtime": recorded["now"] - 1}
+        add_task(task | {"user": "root@pam", "status": error}, [])(recorded)
+
+    warning = find_warning(replay("shares-off", 1, fail_start), "nas")
+    assert error in warning
+    assert (STALE_MOUNT in warning) is may_be_stale
 
 
 @pytest.mark.parametrize("position", [0, 3])
