@@ -7,6 +7,7 @@ import pytest
 
 from src.transport.quorum import fetch_membership
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.cluster import NO_COROSYNC
 from tests.support.faults import STANDALONE
 from tests.support.outcomes import Outcome
 from tests.support.overrides import build_interface, set_response, set_row
@@ -50,6 +51,35 @@ def test_both_alarms_say_what_a_node_without_quorum_cannot_do(ask, overrides, al
     assert "A node without quorum makes no backups" in problem
     assert "a machine that is rebooted there through Proxmox stays off" in problem
     assert "So does a container that is rebooted from inside." in problem
+
+
+def advise_on_single_node(patch, ha_status):
+    answer = replay_state(patch, "zfs/healthy", -1, ha_status, tool="list_machines", node="pve")
+    return list_section(answer, "If pve is rebooted")
+
+
+def test_the_guests_of_a_node_that_is_cut_off_stay_off_after_its_reboot(monkeypatch):
+    no_quorum = set_response(HA_STATUS, NO_COROSYNC[HA_STATUS])
+    risk, *others = advise_on_single_node(monkeypatch, no_quorum)
+    assert risk == "pve has NO QUORUM. After a reboot, its machines stay off until it has quorum."
+    assert "will stay stopped until pve has quorum, although Start at boot is on" in " ".join(
+        others
+    )
+    assert "restarts" not in " ".join(others)
+
+
+@pytest.mark.parametrize(
+    "ha_status",
+    [
+        set_response(HA_STATUS, [{"type": "quorum", "quorate": 1}]),
+        set_response(HA_STATUS, None, 500),
+    ],
+    ids=["quorate", "unread"],
+)
+def test_the_reboot_of_a_standalone_host_gets_no_word_on_quorum(monkeypatch, ha_status):
+    advice = " ".join(advise_on_single_node(monkeypatch, ha_status))
+    assert "Rebooting pve restarts" in advice
+    assert "quorum" not in advice.lower()
 
 
 def test_the_return_of_the_qdevice_is_noticed(monkeypatch):

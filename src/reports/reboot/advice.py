@@ -77,6 +77,12 @@ OUTCOME_TEMPLATES = {
         "At boot, {node} tries to start {machines}: status unknown, and Start at boot is on."
     ),
 }
+CUT_OFF_OUTCOME_TEMPLATES = OUTCOME_TEMPLATES | {
+    RebootOutcome.RESTARTS: (
+        "After the reboot, {machines} will stay stopped until {node} has quorum, although Start at "
+        "boot is on."
+    ),
+}
 HA_TEMPLATES_BY_POLICY = {
     "migrate": (
         "HA will try to migrate {machines} ({reason}). The shutdown of {node} waits, with no time "
@@ -183,10 +189,11 @@ def _explain_outcomes(
         if prediction.machine.status == "stopped"
         if prediction.outcome is not RebootOutcome.IS_LOCKED
     }
+    templates = CUT_OFF_OUTCOME_TEMPLATES if reboot.is_cut_off else OUTCOME_TEMPLATES
     return [
         *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
         *explain_start_order(reboot, interrupted, predictions),
-        *_describe_predictions(node, predictions, OUTCOME_TEMPLATES),
+        *_describe_predictions(node, predictions, templates),
         *_explain_starting_copies(selection, starting_ids),
         *_explain_address_conflicts(selection, starting_ids),
     ]

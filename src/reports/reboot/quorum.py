@@ -20,6 +20,9 @@ from .situation import UNKNOWN_TASKS, Advice, Reboot
 def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     """Say that the cluster keeps quorum, that it loses quorum, or why that is unknown."""
     reader = reboot.reader
+    if reboot.is_cut_off:
+        effect = "After a reboot, its machines stay off until it has quorum."
+        return Advice(risks=[f"{reboot.node} has NO QUORUM. {effect}"])
     if len(reader.nodes) == 1:
         return Advice()
     absent = " and ".join([reboot.node, *sorted(reboot.leaving)])

@@ -19,6 +19,7 @@ from ...models import Machine
 from ...text.sanitize import sanitize
 from ...transport.endpoints import PERMISSIONS
 from ...transport.permissions import has_privilege
+from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 
 MIGRATING_POLICIES = ("migrate", "unknown")
@@ -52,6 +53,7 @@ class Reboot(NamedTuple):
         leaving: The other nodes that are shutting down.
         are_tasks_known: False if the running tasks are unknown, so `leaving` may lack a node.
         targets: The nodes that can take machines.
+        is_cut_off: True if the node lists only itself but has no quorum, as without corosync.
     """
 
     reader: ClusterReader
@@ -64,6 +66,7 @@ class Reboot(NamedTuple):
     leaving: set[str]
     are_tasks_known: bool
     targets: set[str]
+    is_cut_off: bool
 
 
 def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Reboot:
@@ -88,6 +91,7 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
         leaving=leaving,
         are_tasks_known=not reader.fetch_error(CLUSTER_TASKS),
         targets=others - leaving - fetch_nodes_in_maintenance(reader),
+        is_cut_off=len(reader.nodes) == 1 and fetch_quorum(reader)[1] is False,
     )
 
 
