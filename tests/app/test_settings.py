@@ -6,6 +6,7 @@ from base64 import b64encode
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
+from threading import Thread
 
 import pytest
 from dotenv import dotenv_values
@@ -497,3 +498,60 @@ def test_a_mounted_file_without_settings_is_not_called_missing(mounted_file):
     mounted_file.touch()
     with pytest.raises(ProxmoxError, match=r"\.env was not used\..* set all variables"):
         Settings.read()
+
+
+@pytest.fixture
+def project(monkeypatch, tmp_path):
+    """Provide a project folder that is not the working directory, and an empty environment."""
+    for name in VARIABLE_NAMES:
+        monkeypatch.delenv(name, raising=False)
+    folder = tmp_path / "project"
+    folder.mkdir()
+    monkeypatch.setattr("src.settings.PROJECT", folder)
+    return folder
+
+
+@pytest.fixture
+def foreign_pipe(monkeypatch, tmp_path, project):
+    """Provide a pipe as the working directory's .env. Reading it fails instead of hanging."""
+    pipe = tmp_path / ".env"
+    os.mkfifo(pipe)
+    read_bytes = Path.read_bytes
+
+    def read_any_other_file(path):
+        assert path != pipe, "opening a pipe without a writer would hang"
+        return read_bytes(path)
+
+    monkeypatch.setattr(Path, "read_bytes", read_any_other_file)
+    monkeypatch.setenv(TOKEN_SECRET, SECRET)
+    return pipe
+
+
+@pytest.mark.usefixtures("foreign_pipe")
+def test_another_programs_pipe_is_not_opened_if_the_environment_has_the_secret(monkeypatch):
+    for name, value in VALID_SETTINGS.items():
+        monkeypatch.setenv(name, value)
+    assert Settings.read().about == "Settings were read from the environment."
+
+
+@pytest.mark.parametrize("is_container", [False, True])
+def test_incomplete_settings_are_explained_without_opening_the_pipe(
+    monkeypatch, foreign_pipe, is_container
+):
+    monkeypatch.setattr(os, "getpid", lambda: 1 if is_container else 2)
+    with pytest.raises(ProxmoxError, match="PROXMOX_URL is missing") as error:
+        Settings.read()
+    explanation = "the container's environment" if is_container else f"{foreign_pipe} was not used"
+    assert explanation in str(error.value)
+
+
+@pytest.mark.parametrize("place", ["working directory", "project"])
+def test_a_pipe_can_supply_the_settings(monkeypatch, tmp_path, project, place):
+    pipe = tmp_path / ".env"
+    if place == "project":  # its file supplements a secret in the environment
+        pipe = project / ".env"
+        monkeypatch.chdir(project)
+        monkeypatch.setenv(TOKEN_SECRET, SECRET)
+    os.mkfifo(pipe)
+    Thread(target=write_env_file, args=(pipe, VALID_SETTINGS), daemon=True).start()
+    assert Settings.read().urls == (VALID_SETTINGS[URL],)
