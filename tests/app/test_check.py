@@ -179,6 +179,19 @@ def test_no_separate_host_is_suspected_for_a_name_that_the_certificate_lacks(
     assert SEPARATE_HOSTS not in report
 
 
+def test_no_separate_host_is_suspected_for_an_expired_certificate(report_on_urls, monkeypatch):
+    ca = Certificate("CN=ca", is_ca=True)
+    monkeypatch.setenv("PROXMOX_VERIFY_SSL", ca.pem)
+    with (
+        serve_with_certificate(Certificate(issuer=ca)) as node,
+        serve_with_certificate(Certificate(issuer=ca, valid_from_days=-60)) as expired_node,
+    ):
+        report = report_on_urls(node.pve.url, expired_node.pve.url)
+    assert f"Connected to {node.pve.url}" in report
+    assert "has expired" in report
+    assert SEPARATE_HOSTS not in report
+
+
 def test_the_report_lists_the_searched_paths_if_no_env_file_exists(monkeypatch, capfd, tmp_path):
     for name in VARIABLES:
         monkeypatch.delenv(name, raising=False)
