@@ -225,3 +225,11 @@ def test_a_list_without_a_node_has_no_section_on_a_reboot(start_cluster):
     start_cluster()
     titles = [section.title for section in ProxmoxClient().get_all_machines().after_rows]
     assert titles == ["Problems", "Load", "Notes", "Not checked"]
+
+
+def test_an_empty_node_finds_the_machine_by_its_id(proxmox):
+    proxmox.add_machine(100, "pve2", status="stopped")
+    client = ProxmoxClient()
+    assert client.get_machine_status("", 100).node == "pve2"
+    assert client.set_machine_state("", 100, "start").finished
+    assert proxmox.posts == ["nodes/pve2/qemu/100/status/start"]
