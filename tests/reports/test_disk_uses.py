@@ -8,7 +8,9 @@ import re
 
 import pytest
 
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.faults import delay_response
 from tests.support.overrides import set_response, set_row, use_health_recording
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details, set_layout
@@ -18,6 +20,7 @@ IN_MIRROR = 'in mirror-0 of ZFS pool "tank"'
 BLANK = "no partitions or file system found, but a guest may use it"
 PATH_OF_SDB = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0003"
 UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+BOOT_DISK = "has a boot partition, and may hold the node's system"
 RUNNING_RESILVER = "resilver in progress since Thu Dec 17 18:56:31 2026"
 
 
@@ -199,19 +202,26 @@ def test_a_blank_disk_has_no_path_that_may_lead_to_another_disk(list_uses):
     assert list_uses(change_disk("sdi", by_id_link=PATH_OF_SDB))["sdb"] == BLANK
 
 
-def test_a_cache_partition_does_not_hide_a_disks_other_roles(list_uses):
+@pytest.mark.parametrize(
+    ("fields", "other_uses"),
+    [
+        ({"used": "BIOS boot", "osdid": 3}, f"; used for Ceph OSD 3; {BOOT_DISK}"),
+        ({"used": "LVM"}, "; holds LVM data"),
+        ({"used": "ZFS"}, ""),
+    ],
+)
+def test_a_cache_partition_does_not_hide_a_disks_other_uses(list_uses, fields, other_uses):
     layout = set_layout("tank", build_disk("HDD0001"), cache=build_disk("HDD0009"))
-    assert list_uses(layout, change_disk("sdi", used="BIOS boot", osdid=3))["sdi"] == (
-        'ONLINE in ZFS pool "tank" as a cache device; used for Ceph OSD 3; has a boot partition'
-    )
+    uses = list_uses(layout, change_disk("sdi", **fields))
+    assert uses["sdi"] == f'ONLINE in ZFS pool "tank" as a cache device{other_uses}'
 
 
 def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
     fields_by_use = [
         ("used for Ceph OSD 0", {"osdid": 0}),
         ("used for the DB or WAL of Ceph OSDs, which fail with it", {"db": 2}),
-        ("has a boot partition", {"used": "BIOS boot"}),
-        ("has a boot partition", {"used": "EFI"}),
+        (BOOT_DISK, {"used": "BIOS boot"}),
+        (BOOT_DISK, {"used": "EFI"}),
         ("has partitions", {"used": "partitions"}),
         ("is mounted", {"used": "mounted"}),
         ("used by Device Mapper", {"used": "Device Mapper"}),
@@ -228,3 +238,43 @@ def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
     ]
     uses = read_uses(ask(set_disk_list(*disks), tool="list_storage"))
     assert list(uses.values()) == [use for use, _ in fields_by_use]
+
+
+@pytest.fixture
+def list_again(monkeypatch):
+    """Provide a function that lists the storage twice with one client, and returns the second."""
+
+    def list_again(seconds, *later, first=()):
+        cluster = ChangingCluster(build_recorded_call("zfs/healthy", -1, *first).recorded)
+        cluster.start(monkeypatch)
+        client = new_client()
+        client.get_all_storage()
+        cluster.clock.sleep(seconds)
+        cluster.change_to(build_recorded_call("zfs/healthy", -1, *later).recorded)
+        cluster.zero = cluster.clock.monotonic()  # the replay advances the uptimes from here
+        return client.get_all_storage()
+
+    return list_again
+
+
+def set_uptime(seconds):
+    return set_row("/nodes", "node", "pve", uptime=seconds)
+
+
+@pytest.mark.parametrize(("seconds", "found"), [(30, "found, but"), (480, "found 8 min ago, but")])
+def test_a_blank_disk_in_a_cached_list_says_when_it_was_blank(list_again, seconds, found):
+    uses = {disk.device: disk.use for disk in list_again(seconds, set_uptime(9000)).disks}
+    assert found in uses["/dev/sdb"]
+    assert uses["/dev/sda"] == f"ONLINE {IN_MIRROR}"
+
+
+def test_a_list_from_before_a_reboot_gives_no_disk_a_use(list_again):
+    result = list_again(480, set_uptime(60))
+    assert {disk.use for disk in result.disks} == {None}
+    assert "their list is from before the node's boot" in " ".join(result.notes)
+
+
+def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(list_again):
+    result = list_again(3600, delay_response(DISKS, 20), first=[change_disk("sda", wearout=5)])
+    assert {disk.use for disk in result.disks} == {None}
+    assert "figures shown are old" in " ".join(result.notes)

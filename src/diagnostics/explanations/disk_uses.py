@@ -9,6 +9,7 @@ only what Proxmox found on it.
 """
 
 from ...cluster.disks.disks import (
+    RECENT_DISK_LIST,
     ZFS_POOLS,
     DiskRow,
     ZfsPool,
@@ -17,23 +18,23 @@ from ...cluster.disks.disks import (
     iter_zfs_devices,
 )
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
-from ...cluster.disks.zfs_redundancy import LOST_STATES, is_resilvering
+from ...cluster.disks.zfs_redundancy import ESSENTIAL_ROLES, LOST_STATES, is_resilvering
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
-from ...text.formatting import inflect, join_present
+from ...text.formatting import format_duration, inflect, join_present
 from ...text.sanitize import quote, sanitize
+from ...text.times import MINUTE
+from ...transport.cache import Ttl
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from .scrubs import has_running_resilver
 
-ROLES_WITHOUT_DATA = (
-    "cache device",
-    "spare",
-)  # these are never mirrored or resilvered
+ROLES_WITHOUT_DATA = ("cache device", "spare")  # these are never mirrored or resilvered
+ZFS_USED_VALUES = ("ZFS", "ZFS reserved", "zfs_member")
 UNKNOWN_ZFS_DATA = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+BOOT_PARTITION = "has a boot partition"
 DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file system
-    "ZFS": UNKNOWN_ZFS_DATA,
-    "ZFS reserved": UNKNOWN_ZFS_DATA,
-    "zfs_member": UNKNOWN_ZFS_DATA,
+    **dict.fromkeys(ZFS_USED_VALUES, UNKNOWN_ZFS_DATA),
+    **dict.fromkeys(BOOT_PARTITIONS, f"{BOOT_PARTITION}, and may hold the node's system"),
     "LVM": "holds LVM data",
     "LVM2_member": "holds LVM data",
     "linux_raid_member": "holds software RAID data",
@@ -41,11 +42,18 @@ DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file syste
     "mounted": "is mounted",
     "Device Mapper": "used by Device Mapper",
 }
+LIST_FROM_BEFORE_BOOT = (
+    "their list is from before the node's boot, so their names may have changed; it is renewed "
+    f"within {format_duration(Ttl.RECENT_DISK_LIST)}"
+)
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
 
 def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) -> list[str | None]:
-    """Say what is on each of a node's disks, in their order. None means that it is unknown."""
+    """Say what is on each disk of a node's RECENT_DISK_LIST. None means that it is unknown."""
+    if _probe_outdated_list(reader, node, disks):
+        return [None] * len(disks)
+    age = reader.get_cache_age(RECENT_DISK_LIST, node) or 0
     pools = fetch_zfs_pools(reader, [node])
     are_pools_known = not reader.fetch_error(ZFS_POOLS, node) and all(p.details for p in pools)
     members = [member for pool in pools for member in iter_zfs_members(pool)]
@@ -56,12 +64,12 @@ def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) ->
         certain_members = [member for member, keys in traces if keys == {key}]
         # The list of disks is older than the pools' status, so a new member can look blank in it.
         may_be_member = not are_pools_known or any(key in keys for _, keys in traces)
-        if use := _describe_roles(disk, certain_members) or _describe_contents(disk):
+        if use := _describe_use(disk, certain_members):
             uses.append(use)
         elif may_be_member:
             uses.append(None)
         else:
-            uses.append(_describe_blank_disk(disk, disks))
+            uses.append(_describe_blank_disk(disk, disks, age))
     return uses
 
 
@@ -77,15 +85,37 @@ def describe_ceph_role(disk: DiskRow) -> str:
     )
 
 
-def _describe_roles(disk: DiskRow, members: list[ZfsMember]) -> str:
-    """Name every role, so that a boot disk with a cache partition does not look dispensable."""
+def _probe_outdated_list(reader: ClusterReader, node: str, disks: list[DiskRow]) -> bool:
+    """Whether a list may be from before the node's boot, when /dev/sdX could be another disk."""
+    if reader.peek(RECENT_DISK_LIST, node) is not disks:
+        return True  # after a timeout, a list of any age stands in, and its gap says so
+    age = reader.get_cache_age(RECENT_DISK_LIST, node)
+    uptime = parse_int(reader.nodes[node].get("uptime"))
+    if age and uptime and age > uptime:
+        reader.gaps.add("use of the disks", LIST_FROM_BEFORE_BOOT, node)
+        return True
+    return False
+
+
+def _describe_use(disk: DiskRow, members: list[ZfsMember]) -> str:
+    """Name everything that is known to be on a disk, or return "" if nothing is."""
     ceph_role = describe_ceph_role(disk)
     return join_present(
         *map(_describe_member, members),
         ceph_role and f"used for {ceph_role}",
-        disk.get("used") in BOOT_PARTITIONS and "has a boot partition",
+        _describe_other_contents(disk, members, has_ceph_role=bool(ceph_role)),
         separator="; ",
     )
+
+
+def _describe_other_contents(disk: DiskRow, members: list[ZfsMember], has_ceph_role: bool) -> str:
+    """Say what else Proxmox found, so that a cache partition does not hide a disk's data."""
+    used = sanitize(disk.get("used") or "", 40)
+    if any(member.role in ESSENTIAL_ROLES for member in members):
+        return BOOT_PARTITION if used in BOOT_PARTITIONS else ""  # anything else may be outdated
+    if (members and used in ZFS_USED_VALUES) or (has_ceph_role and used == "LVM"):
+        return ""
+    return used and DESCRIPTION_BY_USED.get(used, f"holds {used}")
 
 
 def _describe_member(member: ZfsMember) -> str:
@@ -119,18 +149,14 @@ def _has_unmarked_resilver(pool: ZfsPool) -> bool:
     return has_running_resilver(pool) and not any(map(is_resilvering, devices))
 
 
-def _describe_contents(disk: DiskRow) -> str:
-    """Say what Proxmox found on a disk, or return "" if it found nothing."""
-    used = sanitize(disk.get("used") or "", 40)
-    return used and DESCRIPTION_BY_USED.get(used, f"holds {used}")
-
-
-def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow]) -> str:
+def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow], age: float) -> str:
+    """`age` is that of the list in seconds. Somebody may have put the disk to use since."""
+    when = f" {format_duration(int(age))} ago" if age >= MINUTE else ""
     link = disk.get("by_id_link")
     # Disks with the same serial number all report a link that leads to only one of them.
     claimants = {identify_disk(other) for other in disks if other.get("by_id_link") == link}
     return join_present(
-        "no partitions or file system found, but a guest may use it",
+        f"no partitions or file system found{when}, but a guest may use it",
         link and len(claimants) == 1 and f"path {sanitize(link, MAX_PATH_CHARS)}",
         separator="; ",
     )
