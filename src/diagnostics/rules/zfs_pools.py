@@ -285,7 +285,7 @@ def _advise_on_boot_disks(pool: ZfsPool) -> str:
     disks = _list_affected_data_disks(pool)
     if not disks:
         return ""
-    if any(map(is_resilvering, disks)):
+    if _is_pool_resilvering(pool):
         return RESILVERING_BOOT_DISK_ADVICE
     if not any(iter_redundant_vdevs(pool.details)):
         return "Back up the pool's data, and check the disk's SMART values."

@@ -172,7 +172,9 @@ def test_a_failed_log_or_cache_device_gets_only_the_advice_of_zfs(monkeypatch):
 @pytest.mark.parametrize("state", ["OFFLINE", "FAULTED"])
 def test_a_pool_that_is_resilvering_is_left_alone(describe_pools, scan, message, state):
     raidz = build_vdev("raidz1-0", "ONLINE", state, build_disk("NEW") | {"msg": message})
-    for problem in describe_pools(raidz, "resilvering", scan=scan):
+    boot, data = describe_pools(raidz, "resilvering", scan=scan)
+    assert "Remove no other disk during the resilver" in boot
+    for problem in (boot, data):
         assert "No redundancy is left" in problem
         assert NO_RESILVER not in problem
         assert not re.search("zpool online|find the cause", problem)
