@@ -82,6 +82,12 @@ def test_the_reboot_of_a_standalone_host_gets_no_word_on_quorum(monkeypatch, ha_
     assert "quorum" not in advice.lower()
 
 
+def test_a_node_that_lists_its_peers_promises_no_restart_without_quorum(monkeypatch):
+    advice = advise(monkeypatch, "qdevice-node-and-qnetd-off", "pve1")
+    assert "CT 200 (dns) will stay stopped until pve1 has quorum" in advice
+    assert "restarts" not in advice
+
+
 def test_the_return_of_the_qdevice_is_noticed(monkeypatch):
     answer = replay_state(monkeypatch, QUORUM_BACK)
     assert answer.data["quorate"] is True

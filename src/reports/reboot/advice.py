@@ -77,7 +77,7 @@ OUTCOME_TEMPLATES = {
         "At boot, {node} tries to start {machines}: status unknown, and Start at boot is on."
     ),
 }
-CUT_OFF_OUTCOME_TEMPLATES = OUTCOME_TEMPLATES | {
+OUTCOME_TEMPLATES_WITHOUT_QUORUM = OUTCOME_TEMPLATES | {
     RebootOutcome.RESTARTS: (
         "After the reboot, {machines} will stay stopped until {node} has quorum, although Start at "
         "boot is on."
@@ -189,7 +189,7 @@ def _explain_outcomes(
         if prediction.machine.status == "stopped"
         if prediction.outcome is not RebootOutcome.IS_LOCKED
     }
-    templates = CUT_OFF_OUTCOME_TEMPLATES if reboot.is_cut_off else OUTCOME_TEMPLATES
+    templates = OUTCOME_TEMPLATES_WITHOUT_QUORUM if reboot.lacks_quorum else OUTCOME_TEMPLATES
     return [
         *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
         *explain_start_order(reboot, interrupted, predictions),

@@ -13,18 +13,17 @@ from ...diagnostics.explanations.quorum import explain_two_vote_exceptions
 from ...text.formatting import join_present, join_truncated
 from ...text.names import format_names_or_ids, join_machine_labels
 from ...transport.endpoints import HA_STATUS
-from ...transport.quorum import fetch_nodes_with_active_watchdog, fetch_quorum
+from ...transport.quorum import fetch_nodes_with_active_watchdog
 from .situation import UNKNOWN_TASKS, Advice, Reboot
 
 
 def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     """Say that the cluster keeps quorum, that it loses quorum, or why that is unknown."""
     reader = reboot.reader
-    if reboot.is_cut_off:
+    if len(reader.nodes) == 1:  # without corosync, a node of a cluster also lists only itself
         effect = "After a reboot, its machines stay off until it has quorum."
-        return Advice(risks=[f"{reboot.node} has NO QUORUM. {effect}"])
-    if len(reader.nodes) == 1:
-        return Advice()
+        risk = f"{reboot.node} has NO QUORUM. {effect}"
+        return Advice(risks=[risk]) if reboot.lacks_quorum else Advice()
     absent = " and ".join([reboot.node, *sorted(reboot.leaving)])
     unknown = f"Whether the cluster keeps quorum without {absent} is unknown."
     if error := reader.fetch_error(COROSYNC_NODES):
@@ -35,7 +34,7 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
         votes = votes._replace(of_qdevice=0)
     if not votes.is_quorate:
         return Advice(risks=[_explain_lost_quorum(reboot, votes, absent, lost_qdevice)])
-    if fetch_quorum(reader)[1] is False:  # some votes are missing that we cannot see
+    if reboot.lacks_quorum:  # some votes are missing that we cannot see
         return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
     if doubt := _explain_doubt(reboot, votes):
         return Advice(risks=[f"{unknown} {doubt}"])

@@ -53,7 +53,7 @@ class Reboot(NamedTuple):
         leaving: The other nodes that are shutting down.
         are_tasks_known: False if the running tasks are unknown, so `leaving` may lack a node.
         targets: The nodes that can take machines.
-        is_cut_off: True if the node lists only itself but has no quorum, as without corosync.
+        lacks_quorum: True if quorum is known to be lost already, before the reboot.
     """
 
     reader: ClusterReader
@@ -66,7 +66,7 @@ class Reboot(NamedTuple):
     leaving: set[str]
     are_tasks_known: bool
     targets: set[str]
-    is_cut_off: bool
+    lacks_quorum: bool
 
 
 def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Reboot:
@@ -91,7 +91,7 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
         leaving=leaving,
         are_tasks_known=not reader.fetch_error(CLUSTER_TASKS),
         targets=others - leaving - fetch_nodes_in_maintenance(reader),
-        is_cut_off=len(reader.nodes) == 1 and fetch_quorum(reader)[1] is False,
+        lacks_quorum=fetch_quorum(reader)[1] is False,
     )
 
 
