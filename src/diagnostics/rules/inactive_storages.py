@@ -46,7 +46,7 @@ FINGERPRINT_ADVICE = (
 # Proxmox mounts a share only if it is not mounted, and a stale mount still is. Unlike umount -f and
 # umount -l, a plain umount refuses a mount that is in use.
 STALE_MOUNT_HINT = (
-    "If it calls the directory unreachable although the server works, one possible cause is a "
+    "If pvesm calls the directory unreachable although the server works, one possible cause is a "
     "stale mount, which Proxmox renews only after you run umount on that directory."
 )
 STALE_MOUNT_TYPES = ("nfs", "cifs")

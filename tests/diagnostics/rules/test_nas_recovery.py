@@ -16,7 +16,7 @@ UNREACHABLE = (
     "unable to activate storage 'nas' - directory '/mnt/pve/nas' does not exist or is unreachable"
 )
 STALE_MOUNT = (
-    "If it calls the directory unreachable although the server works, one possible cause is a "
+    "If pvesm calls the directory unreachable although the server works, one possible cause is a "
     "stale mount, which Proxmox renews only after you run umount on that directory."
 )
 
