@@ -17,7 +17,7 @@ from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details
 
 DISKS = "/nodes/pve/disks/list"
 IN_MIRROR = 'in mirror-0 of ZFS pool "tank"'
-BLANK = "no partitions or file system found, but a guest may use it"
+BLANK = "no partitions or file system found (confirm with lsblk -f), but a guest may use it"
 PATH_OF_SDB = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0003"
 UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
 BOOT_DISK = "has a boot partition, and may hold the node's system"
@@ -241,10 +241,10 @@ def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
 
 
 @pytest.fixture
-def list_again(monkeypatch):
-    """Provide a function that lists the storage twice with one client, and returns the second."""
+def age_client(monkeypatch):
+    """Provide a function that lists the storage, and returns its client after a change."""
 
-    def list_again(seconds, *later, first=()):
+    def age_client(seconds, *later, first=()):
         cluster = ChangingCluster(build_recorded_call("zfs/healthy", -1, *first).recorded)
         cluster.start(monkeypatch)
         client = new_client()
@@ -252,29 +252,29 @@ def list_again(monkeypatch):
         cluster.clock.sleep(seconds)
         cluster.change_to(build_recorded_call("zfs/healthy", -1, *later).recorded)
         cluster.zero = cluster.clock.monotonic()  # the replay advances the uptimes from here
-        return client.get_all_storage()
+        return client
 
-    return list_again
+    return age_client
 
 
 def set_uptime(seconds):
     return set_row("/nodes", "node", "pve", uptime=seconds)
 
 
-@pytest.mark.parametrize(("seconds", "found"), [(30, "found, but"), (480, "found 8 min ago, but")])
-def test_a_blank_disk_in_a_cached_list_says_when_it_was_blank(list_again, seconds, found):
-    uses = {disk.device: disk.use for disk in list_again(seconds, set_uptime(9000)).disks}
-    assert found in uses["/dev/sdb"]
-    assert uses["/dev/sda"] == f"ONLINE {IN_MIRROR}"
+def test_a_cached_list_keeps_the_uses_without_a_reboot(age_client):
+    assert all(disk.use for disk in age_client(480, set_uptime(9000)).get_all_storage().disks)
 
 
-def test_a_list_from_before_a_reboot_gives_no_disk_a_use(list_again):
-    result = list_again(480, set_uptime(60))
+def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client):
+    client = age_client(480, set_uptime(60))
+    result = client.get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
     assert "their list is from before the node's boot" in " ".join(result.notes)
+    assert all(disk.use for disk in client.get_all_storage().disks)
 
 
-def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(list_again):
-    result = list_again(3600, delay_response(DISKS, 20), first=[change_disk("sda", wearout=5)])
+def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(age_client):
+    client = age_client(3600, delay_response(DISKS, 20), first=[change_disk("sda", wearout=5)])
+    result = client.get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
     assert "figures shown are old" in " ".join(result.notes)

@@ -20,10 +20,8 @@ from ...cluster.disks.disks import (
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
 from ...cluster.disks.zfs_redundancy import ESSENTIAL_ROLES, LOST_STATES, is_resilvering
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
-from ...text.formatting import format_duration, inflect, join_present
+from ...text.formatting import inflect, join_present
 from ...text.sanitize import quote, sanitize
-from ...text.times import MINUTE
-from ...transport.cache import Ttl
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from .scrubs import has_running_resilver
@@ -43,8 +41,8 @@ DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file syste
     "Device Mapper": "used by Device Mapper",
 }
 LIST_FROM_BEFORE_BOOT = (
-    "their list is from before the node's boot, so their names may have changed; it is renewed "
-    f"within {format_duration(Ttl.RECENT_DISK_LIST)}"
+    "their list is from before the node's boot, when their names may have been different, so call "
+    "list_storage again"
 )
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
@@ -53,7 +51,6 @@ def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) ->
     """Say what is on each disk of a node's RECENT_DISK_LIST. None means that it is unknown."""
     if _probe_outdated_list(reader, node, disks):
         return [None] * len(disks)
-    age = reader.get_cache_age(RECENT_DISK_LIST, node) or 0
     pools = fetch_zfs_pools(reader, [node])
     are_pools_known = not reader.fetch_error(ZFS_POOLS, node) and all(p.details for p in pools)
     members = [member for pool in pools for member in iter_zfs_members(pool)]
@@ -69,7 +66,7 @@ def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) ->
         elif may_be_member:
             uses.append(None)
         else:
-            uses.append(_describe_blank_disk(disk, disks, age))
+            uses.append(_describe_blank_disk(disk, disks))
     return uses
 
 
@@ -92,6 +89,7 @@ def _probe_outdated_list(reader: ClusterReader, node: str, disks: list[DiskRow])
     age = reader.get_cache_age(RECENT_DISK_LIST, node)
     uptime = parse_int(reader.nodes[node].get("uptime"))
     if age and uptime and age > uptime:
+        reader.invalidate(RECENT_DISK_LIST, node)
         reader.gaps.add("use of the disks", LIST_FROM_BEFORE_BOOT, node)
         return True
     return False
@@ -149,14 +147,13 @@ def _has_unmarked_resilver(pool: ZfsPool) -> bool:
     return has_running_resilver(pool) and not any(map(is_resilvering, devices))
 
 
-def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow], age: float) -> str:
-    """`age` is that of the list in seconds. Somebody may have put the disk to use since."""
-    when = f" {format_duration(int(age))} ago" if age >= MINUTE else ""
+def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow]) -> str:
+    """The list is cached, so only lsblk shows whether somebody has put the disk to use since."""
     link = disk.get("by_id_link")
     # Disks with the same serial number all report a link that leads to only one of them.
     claimants = {identify_disk(other) for other in disks if other.get("by_id_link") == link}
     return join_present(
-        f"no partitions or file system found{when}, but a guest may use it",
+        "no partitions or file system found (confirm with lsblk -f), but a guest may use it",
         link and len(claimants) == 1 and f"path {sanitize(link, MAX_PATH_CHARS)}",
         separator="; ",
     )
