@@ -266,11 +266,9 @@ def test_a_cached_list_keeps_the_uses_without_a_reboot(age_client):
 
 
 def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client):
-    client = age_client(480, set_uptime(60))
-    result = client.get_all_storage()
+    result = age_client(480, set_uptime(60)).get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
     assert "their list is from before the node's boot" in " ".join(result.notes)
-    assert all(disk.use for disk in client.get_all_storage().disks)
 
 
 def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(age_client):

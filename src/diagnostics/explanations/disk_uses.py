@@ -20,8 +20,9 @@ from ...cluster.disks.disks import (
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
 from ...cluster.disks.zfs_redundancy import ESSENTIAL_ROLES, LOST_STATES, is_resilvering
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
-from ...text.formatting import inflect, join_present
+from ...text.formatting import format_duration, inflect, join_present
 from ...text.sanitize import quote, sanitize
+from ...transport.cache import Ttl
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from .scrubs import has_running_resilver
@@ -41,8 +42,8 @@ DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file syste
     "Device Mapper": "used by Device Mapper",
 }
 LIST_FROM_BEFORE_BOOT = (
-    "their list is from before the node's boot, when their names may have been different, so call "
-    "list_storage again"
+    "their list is from before the node's boot, so their names may have changed; it is renewed "
+    f"within {format_duration(Ttl.RECENT_DISK_LIST)}"
 )
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
@@ -88,8 +89,8 @@ def _probe_outdated_list(reader: ClusterReader, node: str, disks: list[DiskRow])
         return True  # after a timeout, a list of any age stands in, and its gap says so
     age = reader.get_cache_age(RECENT_DISK_LIST, node)
     uptime = parse_int(reader.nodes[node].get("uptime"))
+    # The list stays in the cache, or a timeout of the next one would hide a failing disk.
     if age and uptime and age > uptime:
-        reader.invalidate(RECENT_DISK_LIST, node)
         reader.gaps.add("use of the disks", LIST_FROM_BEFORE_BOOT, node)
         return True
     return False
