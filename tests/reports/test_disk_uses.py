@@ -268,7 +268,7 @@ def test_a_cached_list_keeps_the_uses_without_a_reboot(age_client):
 def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client):
     result = age_client(480, set_uptime(60)).get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
-    assert "their list is from before the node's boot" in " ".join(result.notes)
+    assert "older than the node's last boot" in " ".join(result.notes)
 
 
 def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(age_client):

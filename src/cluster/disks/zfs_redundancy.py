@@ -55,6 +55,10 @@ def is_resilvering(device: DeviceTree) -> bool:
     return "resilver" in str(device.get("msg"))
 
 
+def has_resilvering_disk(pool: DeviceTree) -> bool:
+    return any(map(is_resilvering, iter_leaf_devices(pool)))
+
+
 def is_needed_by_degraded_vdev(pool: DeviceTree, disk: DiskRow) -> bool:
     """Whether a disk still works in a mirror or RAIDZ group beside one that lacks data."""
     for role in ESSENTIAL_ROLES:

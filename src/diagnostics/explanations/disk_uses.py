@@ -15,10 +15,14 @@ from ...cluster.disks.disks import (
     ZfsPool,
     fetch_zfs_pools,
     identify_disk,
-    iter_zfs_devices,
 )
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
-from ...cluster.disks.zfs_redundancy import ESSENTIAL_ROLES, LOST_STATES, is_resilvering
+from ...cluster.disks.zfs_redundancy import (
+    ESSENTIAL_ROLES,
+    LOST_STATES,
+    has_resilvering_disk,
+    is_resilvering,
+)
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
 from ...text.formatting import format_duration, inflect, join_present
 from ...text.sanitize import quote, sanitize
@@ -42,8 +46,8 @@ DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file syste
     "Device Mapper": "used by Device Mapper",
 }
 LIST_FROM_BEFORE_BOOT = (
-    "their list is from before the node's boot, so their names may have changed; it is renewed "
-    f"within {format_duration(Ttl.RECENT_DISK_LIST)}"
+    "the cached list of disks is older than the node's last boot, so device names may have "
+    f"changed; a new list is available within {format_duration(Ttl.RECENT_DISK_LIST)}"
 )
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
@@ -126,7 +130,7 @@ def _describe_member(member: ZfsMember) -> str:
     text = f"{sanitize(state)} in {place}"
     holds_data = state not in LOST_STATES and member.role not in ROLES_WITHOUT_DATA
     if holds_data and _has_unmarked_resilver(member.pool):
-        text += ", but its data may be incomplete: ZFS does not yet show which disk it resilvers"
+        text += ", but its data may be incomplete: ZFS has not named the resilvering disk yet"
     return text
 
 
@@ -144,12 +148,11 @@ def _describe_place(member: ZfsMember) -> str:
 
 def _has_unmarked_resilver(pool: ZfsPool) -> bool:
     """Whether a resilver has written nothing yet, so that the new disk looks like any other."""
-    devices = (device for _, device in iter_zfs_devices(pool.details))
-    return has_running_resilver(pool) and not any(map(is_resilvering, devices))
+    return has_running_resilver(pool) and not has_resilvering_disk(pool.details)
 
 
 def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow]) -> str:
-    """The list is cached, so only lsblk shows whether somebody has put the disk to use since."""
+    """Describe a disk that was blank when the list was read, which can be minutes ago."""
     link = disk.get("by_id_link")
     # Disks with the same serial number all report a link that leads to only one of them.
     claimants = {identify_disk(other) for other in disks if other.get("by_id_link") == link}

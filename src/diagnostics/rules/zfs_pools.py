@@ -18,6 +18,7 @@ from ...cluster.disks.disks import (
 )
 from ...cluster.disks.zfs_redundancy import (
     find_vdevs_without_redundancy,
+    has_resilvering_disk,
     is_resilvering,
     iter_redundant_vdevs,
     iter_unprotected_disks,
@@ -167,9 +168,12 @@ def _describe_lost_redundancy(pool: ZfsPool) -> str:
 
 
 def _is_pool_resilvering(pool: ZfsPool) -> bool:
-    """After a sequential resilver, ZFS prints several scans, and Proxmox keeps only the last."""
-    devices = (device for _, device in iter_zfs_devices(pool.details))
-    return has_running_resilver(pool) or any(map(is_resilvering, devices))
+    """Whether the pool's scan or one of its disks shows a resilver.
+
+    The scan alone can miss a sequential resilver: ZFS prints one for each group, and Proxmox keeps
+    only the last.
+    """
+    return has_running_resilver(pool) or has_resilvering_disk(pool.details)
 
 
 def _describe_unprotected_disks(pool: ZfsPool) -> str:
@@ -271,7 +275,7 @@ def _advise_on_offline_disks(disks: list[DeviceTree]) -> str:
 
 
 def _quote_zfs(pool: ZfsPool, is_boot_pool: bool) -> str:
-    """Omit ZFS's advice to replace a boot disk, which would leave the new disk unbootable."""
+    """Quote ZFS, except for its advice to replace a boot disk, which omits the boot loader."""
     action = pool.details.get("action")
     if is_boot_pool and _list_affected_data_disks(pool) and "replace" in str(action).lower():
         action = ""
