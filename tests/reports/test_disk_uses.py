@@ -100,7 +100,8 @@ def test_log_and_cache_devices_have_their_roles(list_uses):
 
 def test_a_mirrored_special_device_has_its_group_and_its_role(list_uses):
     special = build_vdev("mirror-1", build_disk("HDD0002"), "ONLINE")
-    uses = list_uses(set_layout("tank", build_disk("HDD0001"), special=special))
+    layout = set_layout("tank", build_disk("HDD0001"), special=special)
+    uses = list_uses(layout, change_disk("sdg", used="ext4"))  # the pool's status is newer
     assert uses["sdg"] == 'ONLINE in mirror-1 of ZFS pool "tank" as a special device'
 
 
@@ -121,7 +122,9 @@ def test_a_disk_that_is_being_resilvered_is_no_complete_copy(ask):
 
 
 def test_no_member_looks_complete_until_zfs_marks_the_disk_that_it_resilvers(list_uses):
-    mirror = build_vdev("mirror-0", build_disk("HDD0001"), build_disk("HDD0003"))
+    mirror = build_vdev(
+        "mirror-0", build_disk("HDD0001"), build_disk("HDD0003"), build_disk("HDD0002", "FAULTED")
+    )
     uses = list_uses(
         set_layout("tank", mirror, cache=build_disk("HDD0005")),
         set_details("tank", scan=RUNNING_RESILVER),
@@ -129,6 +132,7 @@ def test_no_member_looks_complete_until_zfs_marks_the_disk_that_it_resilvers(lis
     assert uses["sda"] == uses["sdb"]
     assert uses["sdb"].startswith(f"ONLINE {IN_MIRROR}, but its data may be incomplete")
     assert "resilver" in uses["sdb"]
+    assert uses["sdg"] == f"FAULTED {IN_MIRROR}"
     assert "resilver" not in uses["sdd"] + uses["sde"]  # the cache, and a disk of another pool
 
 
@@ -202,6 +206,18 @@ def test_a_blank_disk_has_no_path_that_may_lead_to_another_disk(list_uses):
     assert list_uses(change_disk("sdi", by_id_link=PATH_OF_SDB))["sdb"] == BLANK
 
 
+def test_both_paths_to_one_blank_disk_have_its_link(list_uses):
+    same_disk = {"serial": "HDD0003", "wwn": "0x5000c500a1b2c3d4", "by_id_link": PATH_OF_SDB}
+    uses = list_uses(change_disk("sdb", **same_disk), change_disk("sdc", **same_disk))
+    assert uses["sdb"] == uses["sdc"] == f"{BLANK}; path {PATH_OF_SDB}"
+
+
+def test_text_from_a_disk_cannot_start_a_new_line(list_uses):
+    uses = list_uses(change_disk("sdb", by_id_link="a\nb"), change_disk("sdi", used="c\nd"))
+    assert uses["sdb"] == f"{BLANK}; path a b"
+    assert uses["sdi"] == "holds c d"
+
+
 @pytest.mark.parametrize(
     ("fields", "other_uses"),
     [
@@ -261,8 +277,11 @@ def set_uptime(seconds):
     return set_row("/nodes", "node", "pve", uptime=seconds)
 
 
-def test_a_cached_list_keeps_the_uses_without_a_reboot(age_client):
-    assert all(disk.use for disk in age_client(480, set_uptime(9000)).get_all_storage().disks)
+@pytest.mark.parametrize("uptime", [9000, None])
+def test_a_cached_list_keeps_the_uses_unless_a_reboot_is_known(age_client, uptime):
+    disks = age_client(480, set_uptime(uptime)).get_all_storage().disks
+    assert disks
+    assert all(disk.use for disk in disks)
 
 
 def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client):

@@ -57,6 +57,7 @@ def test_a_failed_log_device_of_the_boot_pool_needs_no_boot_partitions(find_prob
     layout = set_layout("rpool", mirror, logs=build_vdev("mirror-1", "ONLINE", "FAULTED"))
     problem = find_problem('ZFS pool "rpool"', layout)
     assert problem.startswith("WARNING")
+    assert "replace the device with 'zpool replace'" in problem
     assert "proxmox-boot-tool" not in problem
     assert "redundancy" not in problem
 

@@ -127,6 +127,12 @@ def test_a_mirror_without_a_working_disk_needs_zpool_clear(describe_pools, pair)
         assert not re.search("zpool|enough|find the cause|resilver", remove_quotation(problem))
 
 
+@pytest.mark.parametrize("health", ["UNAVAIL", "FAULTED"])
+def test_a_failed_pool_gets_no_advice_on_single_disks(describe_pools, health):
+    for problem in describe_pools(build_mirror("offline", "faulted"), "suspended", health):
+        assert not re.search("zpool|find the cause", remove_quotation(problem))
+
+
 def test_an_offline_disk_comes_back_before_the_damaged_files_are_listed(describe_pools):
     mirror = build_mirror("read errors", "offline")
     for problem in describe_pools(mirror, "damaged", errors="3 data errors, use '-v' for a list"):
