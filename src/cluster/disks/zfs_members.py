@@ -56,6 +56,9 @@ def find_possible_disks(member: ZfsMember, disks: list[DiskRow]) -> set[str]:
 
 
 def _get_path(device: DeviceTree) -> str:
-    """Return a member's path. One that was missing at the import has it only in its message."""
+    """Return a member's path.
+
+    A member that was missing at the import has a number as its name, and "was PATH" as its message.
+    """
     message = str(device.get("msg"))
     return message.removeprefix("was ") if message.startswith("was ") else str(device.get("name"))

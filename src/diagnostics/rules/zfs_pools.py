@@ -170,8 +170,8 @@ def _describe_lost_redundancy(pool: ZfsPool) -> str:
 def _is_pool_resilvering(pool: ZfsPool) -> bool:
     """Whether the pool's scan or one of its disks shows a resilver.
 
-    The scan alone can miss a sequential resilver: ZFS prints one for each group, and Proxmox keeps
-    only the last.
+    The scan alone can miss a sequential resilver: ZFS prints a scan line for each group, and
+    Proxmox keeps only the last.
     """
     return has_running_resilver(pool) or has_resilvering_disk(pool.details)
 
