@@ -64,6 +64,7 @@ class MachineFields(TypedDict, total=False):
     notes: str | None
     notes_cut: bool
     architecture: str | None
+    passed_through_disks: tuple[str, ...]
 
 
 @dataclass(kw_only=True)

@@ -202,10 +202,10 @@ def test_up_to_three_machines_have_each_volume(ask):
     answer = ask(disks, tool="list_machines", name="100")
     volumes = answer.data["machines"][0]["volumes"]
     assert sorted(volumes) == [
-        "disk /dev/sdb",
         'ide2 ISO "local:iso/debian.iso"',
         "scsi0 32.0 GiB on local",
         "scsi1 2.0 TiB on nas",
+        "scsi2 on disk /dev/sdb",
     ]
     assert f"Volumes: {', '.join(volumes)};" in answer.text
     assert "Volumes" not in ask(disks, tool="list_machines", details=True).text

@@ -113,6 +113,7 @@ def _format_detail_lines(machine: Machine, period: Period | None) -> list[str]:
 def _format_details(machine: Machine) -> dict[str, str]:
     """Return a machine's details by label. An unknown detail is ""."""
     more_addresses = f" and {machine.more_addresses} more" if machine.more_addresses else ""
+    disks = (disk for disk in machine.passed_through_disks if disk not in machine.volumes)
     return {
         "OS type": machine.os_type or "",
         "Architecture": machine.architecture or "",
@@ -122,6 +123,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
         "Volumes": ", ".join(machine.volumes),
+        "Disks passed through": ", ".join(disks),
         "Devices": ", ".join(machine.devices),
         "Start at boot": _format_start_at_boot(machine),
         "Snapshots": _format_snapshots(machine),

@@ -97,6 +97,8 @@ class Device(NamedTuple):
     is_optional: bool = False  # the guest also starts if it is missing
     serial: str = ""  # a disk's option `serial`
     size: int | None = None  # of a disk as configured, in bytes
+    option: str = ""  # of a disk. Example: scsi1
+    is_shared: bool = False  # the path is marked as one that exists on all nodes
 
     @property
     def label(self) -> str:
@@ -157,7 +159,8 @@ class GuestConfig(NamedTuple):
     """The settings in a VM's or container's configuration that this server uses."""
 
     volumes: list[Volume]
-    devices: list[Device]
+    devices: list[Device]  # except the shared ones, which do not tie the guest to its node
+    passed_through_disks: list[Device]  # including the shared ones
     starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
     interfaces: list[Interface]
     has_snapshots: bool
@@ -263,10 +266,12 @@ def parse_config(config: Row) -> GuestConfig:
     """Parse the configuration of a VM or a container."""
     resources = _parse_resources(config)
     lxc_mounts = _parse_lxc_mounts(config)
+    devices = [*filter(None, map(_parse_device, resources)), *lxc_mounts]
     startup = _parse_properties(config.get("startup") or "")
     return GuestConfig(
         volumes=[_parse_volume(resource) for resource in resources if resource.is_volume],
-        devices=[*filter(None, map(_parse_device, resources)), *lxc_mounts],
+        devices=[device for device in devices if not device.is_shared],
+        passed_through_disks=[device for device in devices if device.kind is DeviceKind.DISK],
         starts_at_boot=parse_bool(config.get("onboot")),
         interfaces=_parse_interfaces(config),
         has_snapshots="parent" in config,
@@ -317,14 +322,18 @@ def _parse_device(resource: _Resource) -> Device | None:
         return Device(DEVICE_KINDS[resource.prefix], name, is_mapped)
     if name == "cdrom":
         return Device(DeviceKind.CD_DRIVE)
-    if parse_bool(resource.properties.get("shared")):  # a shared path exists on all nodes
-        return None
+    is_shared = parse_bool(resource.properties.get("shared"))
     if resource.properties.get("media") == "cdrom":
-        return Device(DeviceKind.CD_DRIVE, name)
+        return Device(DeviceKind.CD_DRIVE, name, is_shared=is_shared)
     is_directory = resource.prefix == "mp" and not name.startswith("/dev/")
-    kind = DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK
-    serial = resource.properties.get("serial", "")
-    return Device(kind, name, serial=serial, size=_parse_volume_size(resource.properties))
+    return Device(
+        DeviceKind.DIRECTORY if is_directory else DeviceKind.DISK,
+        name,
+        serial=resource.properties.get("serial", ""),
+        size=_parse_volume_size(resource.properties),
+        option=resource.option,
+        is_shared=is_shared,
+    )
 
 
 def is_bind_mount(option: str, source: str) -> bool:
