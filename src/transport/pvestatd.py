@@ -156,7 +156,7 @@ class Pvestatd:
                 return True
             contents = (row.get("content", "").split(",") for row in self.fetch_suspects(node))
             return any(is_touched_by(path, content) for content in contents)
-        if path.endswith(PATHS_THAT_SCAN_LVM):
+        if path.partition("?")[0].endswith(PATHS_THAT_SCAN_LVM):
             return self._probe_may_hang_on_lvm(node)
         return False  # zpool normally answers even for a suspended pool, and names the cause
 
