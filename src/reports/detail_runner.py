@@ -10,6 +10,7 @@ from ..cluster.guests.heartbeat import FREEZE_GAP_LABEL
 from ..diagnostics.rules.base import (
     Finding,
     Rule,
+    RuleContext,
     Severity,
     Topic,
     Trait,
@@ -82,7 +83,7 @@ def fetch_details(selection: Selection) -> Details:
     """
     reader = selection.reader
     context = selection.build_rule_context()
-    rules = _choose_rules(selection, context.topic)
+    rules = _choose_rules(context)
     context.prefetch(rules)
     details = Details()
     if selection.is_detailed:
@@ -114,9 +115,9 @@ def fetch_details(selection: Selection) -> Details:
     return details
 
 
-def _choose_rules(selection: Selection, topic: Topic) -> list[Rule]:
-    rules = select_rules(topic)
-    if selection.is_plain:
+def _choose_rules(context: RuleContext) -> list[Rule]:
+    rules = select_rules(context.topic)
+    if not context.may_wake_disks:
         return [rule for rule in rules if rule.trait is not Trait.WAKES_DISKS]
     return rules
 

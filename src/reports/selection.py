@@ -194,4 +194,5 @@ class Selection:
             has_few_machines=self.has_few_machines,
             has_details=self.is_detailed,
             short_list=() if self.has_many_machines else self.live,
+            may_wake_disks=not self.is_plain,
         )

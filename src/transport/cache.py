@@ -144,6 +144,14 @@ class ResponseCache:
         request.response.add_done_callback(entry.record_duration)
         return request
 
+    def get_response(self, endpoint: Endpoint[Any]) -> Any:
+        """Return the endpoint's response if it is cached and may be reused, and otherwise None."""
+        with self._lock:
+            cached = self._entries.get(endpoint.key)
+        if cached and is_answered(cached.request.response) and cached.age < cached.max_reuse_age:
+            return cached.request.response.result()
+        return None
+
     def invalidate(self, endpoint: Endpoint[Any]) -> None:
         """Remove an endpoint's cache entry, so that the next tool call sends a new request."""
         with self._lock:

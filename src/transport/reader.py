@@ -264,6 +264,10 @@ class ClusterReader:
         """Return the age of a response in seconds, or None if it does not come from the cache."""
         return self._start_request(endpoint.for_node(node)).request.cache_age
 
+    def get_cached_response(self, endpoint: Endpoint[T], node: str = "") -> T | None:
+        """Return a response from the cache, or None. This never sends a request."""
+        return cast(T | None, self.api.cache.get_response(endpoint.for_node(node)))
+
     def invalidate(self, endpoint: Endpoint[Any], node: str = "") -> None:
         """Remove an endpoint's cached response, so that the next tool call sends a new request."""
         self.api.cache.invalidate(endpoint.for_node(node))

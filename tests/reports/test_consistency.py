@@ -60,8 +60,8 @@ def list_events(monkeypatch):
             [],
             ["PCI device 0000:01:00.0", "USB device 1a86:7523"],
         ),
-        ("lxc/200", {"mp0": "/dev/sdb1,mp=/data"}, ["disk /dev/sdb1"], []),
-        ("qemu/100", {"scsi1": "/dev/sdb,backup=0"}, ["disk /dev/sdb"], []),
+        ("lxc/200", {"mp0": "/dev/sdb1,mp=/data"}, ["mp0 on disk /dev/sdb1"], []),
+        ("qemu/100", {"scsi1": "/dev/sdb,backup=0"}, ["scsi1 on disk /dev/sdb"], []),
     ],
 )
 def test_each_bind_mount_and_device_is_shown_once(

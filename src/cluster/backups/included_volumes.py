@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
-from ...models import KINDS, Machine
+from ...models import KINDS, Machine, ProxmoxError
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
+from ..disks.disks import PASSED_THROUGH_GAP_LABEL
 from ..guests.config import is_bind_mount
 from .backups import fetch_enabled_jobs, job_includes_machine
 
@@ -56,6 +57,33 @@ def fetch_listed_storages(reader: ClusterReader, machines: list[Machine]) -> dic
         if isinstance(tree, dict)
         for guest in parse_rows(tree.get("children"))
     }
+
+
+def fetch_ids_with_device_paths(reader: ClusterReader) -> set[int | None]:
+    """Return the IDs of the guests that an enabled job lists with a volume in /dev.
+
+    The disks that a job excludes are listed too. The result can be an hour old.
+    """
+    jobs = fetch_enabled_jobs(reader)
+    trees = reader.fetch_many({j["id"]: build_included_volumes_endpoint(j["id"]) for j in jobs})
+    vm_ids = set()
+    for tree in trees.values():
+        if isinstance(tree, dict):
+            guests = parse_rows(tree.get("children"))
+            vm_ids |= {parse_int(guest.get("id")) for guest in guests if _has_device_path(guest)}
+        elif isinstance(tree, ProxmoxError) and not is_missing_pool(tree):
+            reader.gaps.add(PASSED_THROUGH_GAP_LABEL, tree)
+    return vm_ids
+
+
+def is_missing_pool(error: ProxmoxError) -> bool:
+    """Whether the request for a job's volumes failed because the job's pool has been deleted."""
+    return "does not exist" in error.detail
+
+
+def _has_device_path(guest: VolumeTree) -> bool:
+    volumes = parse_rows(guest.get("children"))
+    return any(str(volume.get("name")).startswith("/dev/") for volume in volumes)
 
 
 def _parse_storages(guest: VolumeTree) -> set[str]:

@@ -82,6 +82,7 @@ ZFS_POOL = "ZFS pool"
 VOLUME_GROUP = "volume group"
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
 ZFS_POOL_DETAILS_TIMEOUT = 5.0
+PASSED_THROUGH_GAP_LABEL = "passed-through disks"
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "logs": "log device",
@@ -119,6 +120,10 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
+# The same rows without smartctl. The request still scans LVM, so it can hang on a dead disk.
+LIVE_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
+    "nodes/{node}/disks/list?skipsmart=1", PASSED_THROUGH_GAP_LABEL, timeout=5.0
+)
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )
@@ -313,11 +318,16 @@ def _has_disk_id(name: str, disk: DiskRow) -> bool:
     return any(disk_id in name for disk_id in ids)
 
 
-def names_disk(name: str, disk: DiskRow) -> bool:
-    """Whether a name is the device path or an ID of a disk, or of one of its partitions."""
+def has_device_path(name: str, disk: DiskRow) -> bool:
+    """Whether a name is the device path of a disk, such as /dev/sda, or of a partition of it."""
     path = str(disk.get("devpath"))
     partition = r"p\d+" if path[-1:].isdigit() else r"\d+"  # as in nvme0n1p2 and sda2
-    return bool(re.fullmatch(f"{re.escape(path)}({partition})?", name)) or _has_disk_id(name, disk)
+    return bool(re.fullmatch(f"{re.escape(path)}({partition})?", name))
+
+
+def names_disk(name: str, disk: DiskRow) -> bool:
+    """Whether a name is the device path or an ID of a disk, or of one of its partitions."""
+    return has_device_path(name, disk) or _has_disk_id(name, disk)
 
 
 def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:

@@ -454,20 +454,27 @@ def parse_mount_path(config: Row, option: str) -> str:
     return _parse_properties(config.get(option, "")).get("mp", "")
 
 
-def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[str]]:
-    return Endpoint(
-        f"{machine.path}/pending", "pending changes", DETAIL_TIMEOUT, parse=parse_pending_changes
-    )
+def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[Row]]:
+    """Each row of the response has an option's `key` and current `value`.
 
-
-def parse_pending_changes(data: object) -> list[str]:
-    """Describe each pending configuration change. Example: memory from "128" to "256".
-
-    Each row of the response has an option's `key` and current `value`. An option that will change
-    also has either a `pending` value or a `delete` flag.
+    An option that will change also has either a `pending` value or a `delete` flag.
     """
+    return Endpoint(f"{machine.path}/pending", "pending changes", DETAIL_TIMEOUT, parse=parse_rows)
+
+
+def list_disks_of_next_start(config: GuestConfig, pending_rows: list[Row]) -> list[Device]:
+    """Return the disks that are passed through once a start has applied the pending changes."""
+    removed = {row["key"] for row in pending_rows if row.get("delete")}
+    changes = {row["key"]: row["pending"] for row in pending_rows if "pending" in row}
+    unchanged = [disk for disk in config.passed_through_disks if disk.option not in changes]
+    disks = unchanged + parse_config(changes).passed_through_disks
+    return [disk for disk in disks if disk.option not in removed]
+
+
+def parse_pending_changes(rows: list[Row]) -> list[str]:
+    """Describe each pending configuration change. Example: memory from "128" to "256"."""
     changes = []
-    for row in parse_rows(data):
+    for row in rows:
         option = sanitize(row.get("key"), 40)
         if row.get("delete"):
             changes.append(f"{option} removed")

@@ -65,7 +65,7 @@ def fetch_disk_users(
             if key in matches and _has_each_disk(group, len(matches)):
                 users[machine.vm_id] = machine
                 devices += group
-            elif key in matches or (not matches and any(_may_lead_to(d.name, disk) for d in group)):
+            elif key in matches or (not matches and any(may_lead_to(d.name, disk) for d in group)):
                 possible_users[machine.vm_id] = machine
     return DiskUsers(
         list(users.values()),
@@ -87,7 +87,8 @@ def _has_each_disk(devices: list[Device], disk_count: int) -> bool:
     return disk_count == 1 or len(whole_disks) >= disk_count
 
 
-def _may_lead_to(path: str, disk: DiskRow) -> bool:
+def may_lead_to(path: str, disk: DiskRow) -> bool:
+    """Whether a path may be that of a disk, even without its serial number or WWN."""
     if path.startswith(USB_ID_PREFIX):
         return disk.get("type") != "nvme"  # behind USB, even an NVMe disk has another type
     return bool(UNTRACEABLE_PATH.match(path))

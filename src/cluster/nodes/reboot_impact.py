@@ -22,6 +22,7 @@ from ..storage.thin_pools import (
     fetch_thin_pools,
     fetch_untraced_thin_storages,
 )
+from ..storage.unlisted_disks import fetch_needed_disks, fetch_unlisted_disks
 from .ha_rules import HA_RULES
 from .votes import COROSYNC_NODES, QDEVICE
 
@@ -56,6 +57,7 @@ class RebootOutcome(Enum):
     LACKS_STORAGE = auto()  # a storage that it needs is unavailable
     HAS_BROKEN_POOL = auto()  # it has a disk on a thin pool that is full or has failed
     HAS_FULL_ROOT_DISK = auto()  # its node cannot write tasks
+    LACKS_DISK = auto()  # its node does not list a disk that is passed through to it
     MAY_LACK_STORAGE = auto()  # a storage that it needs may be hanging
     NEEDS_SERVING_GUEST = auto()  # a guest of the same node serves a storage that it needs
     HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
@@ -87,7 +89,7 @@ class Prediction(NamedTuple):
 
 
 class _StorageTrouble(NamedTuple):
-    """What is wrong with a node's storages. The sets hold their names."""
+    """What is wrong with a node's storages and disks. The sets of strings hold storages' names."""
 
     missing: set[str]
     on_broken_pool: set[str]
@@ -95,6 +97,7 @@ class _StorageTrouble(NamedTuple):
     hanging: set[str]
     served_by_guest: set[str]
     is_root_disk_full: bool
+    vm_ids_without_disk: set[int]
 
 
 def fetch_reboot_predictions(
@@ -108,7 +111,7 @@ def fetch_reboot_predictions(
 
     `served` has the storages whose serving guest goes down with the node.
     """
-    trouble = _fetch_storage_trouble(reader, node, configs, served)
+    trouble = _fetch_storage_trouble(reader, node, machines, configs, served)
     for machine in machines:
         config = configs.get(machine.vm_id)
         onboot = config.starts_at_boot if config else None
@@ -146,6 +149,8 @@ def _fetch_obstacle(
         return Prediction(RebootOutcome.HAS_BROKEN_POOL, machine)
     if trouble.is_root_disk_full:
         return Prediction(RebootOutcome.HAS_FULL_ROOT_DISK, machine)
+    if machine.vm_id in trouble.vm_ids_without_disk:
+        return Prediction(RebootOutcome.LACKS_DISK, machine)
     if names := required & trouble.hanging:
         return Prediction(RebootOutcome.MAY_LACK_STORAGE, machine, names)
     if names := required & trouble.served_by_guest:
@@ -160,7 +165,11 @@ def _fetch_obstacle(
 
 
 def _fetch_storage_trouble(
-    reader: ClusterReader, node: str, configs: GuestConfigs, served: list[ServedStorage]
+    reader: ClusterReader,
+    node: str,
+    machines: list[Machine],
+    configs: GuestConfigs,
+    served: list[ServedStorage],
 ) -> _StorageTrouble:
     (status,) = fetch_storage_statuses(reader, [node])
     needed = {name for c in configs.values() for name in fetch_needed_storages(reader, node, c)}
@@ -171,6 +180,7 @@ def _fetch_storage_trouble(
     candidates = status.shares + status.mounts
     if not (candidates or status.is_slow_but_healthy):
         candidates = list(status.unread)
+    unlisted = fetch_unlisted_disks(reader, fetch_needed_disks(reader, machines))
     return _StorageTrouble(
         missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
@@ -180,6 +190,7 @@ def _fetch_storage_trouble(
             name for s in served for name in fetch_dependent_storages(reader, s.storage)
         },
         is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
+        vm_ids_without_disk={disk.vm.vm_id for disk in unlisted},
     )
 
 

@@ -6,6 +6,7 @@ from ...cluster.backups.backups import BackupJob
 from ...cluster.backups.included_volumes import (
     ExcludedVolume,
     build_included_volumes_endpoint,
+    is_missing_pool,
     parse_excluded_volumes,
 )
 from ...cluster.storage.storages import fetch_disabled_storage_names
@@ -77,7 +78,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     excluded: list[ExcludedVolume] = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):
-            if "does not exist" in tree.detail:
+            if is_missing_pool(tree):
                 text = (
                     f"Backup job {job_name} cannot run: {quote(tree.detail)}. Edit or remove the "
                     "job in Datacenter > Backup."

@@ -8,6 +8,7 @@ from threading import Lock
 from typing import Any, NamedTuple
 
 from ...cluster.backups.guest_names import fetch_machines_with_names
+from ...cluster.backups.included_volumes import fetch_ids_with_device_paths
 from ...cluster.disks.disks import ZFS_POOLS
 from ...cluster.guests.bind_mounts import (
     fetch_mounted_storages,
@@ -74,6 +75,7 @@ class RuleContext:
         has_details: The list has details, so it reads the RRD data of each stopped machine.
         short_list: The live machines of a list of up to 10, whose configurations it reads anyway.
         too_full: The storages whose space had no room for a backup. Only list_storage sets it.
+        may_wake_disks: The call may read the disks' health.
     """
 
     def __init__(
@@ -89,6 +91,7 @@ class RuleContext:
         has_details: bool = False,
         short_list: Sequence[Machine] = (),
         too_full: NodeStorages = (),
+        may_wake_disks: bool = True,
     ) -> None:
         """Pass all machines and their history as `snapshot` if they have been fetched already.
 
@@ -103,6 +106,7 @@ class RuleContext:
         self.has_details = has_details
         self.short_list = short_list
         self.too_full = too_full
+        self.may_wake_disks = may_wake_disks
         self._horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
         self._lock = Lock()
@@ -164,6 +168,18 @@ class RuleContext:
                     reader, machines, ids, nodes, self._horizon or 0
                 )
             return self._snapshot
+
+    def fetch_machines_to_search_for_disks(self) -> list[Machine]:
+        """Return the machines whose configurations may be read to find passed-through disks.
+
+        A whole cluster has too many, so only those count for which a backup job shows a device.
+        """
+        if self.selected_machines is not None:
+            return [machine for machine in self.selected_machines if machine.live]
+        if not (vm_ids := fetch_ids_with_device_paths(self.reader)):
+            return []
+        machines = self.fetch_all_machines()
+        return [m for m in machines if m.vm_id in vm_ids and m.node in self.online]
 
     def fetch_machines_by_id(self) -> MachinesById:
         return {machine.vm_id: machine for machine in self.fetch_machines()}

@@ -93,7 +93,7 @@ POSSIBLE_BOOT_DISK_ADVICE = (
 def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     reader = context.reader
-    rows = _fetch_disk_rows(context)
+    rows = fetch_disk_rows(context)
     wait_for_all(
         [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
     )
@@ -295,7 +295,7 @@ def _advise_on_zfs_disk(groups: list[DiskGroup], row: DiskRow, boot_pool: DiskGr
     return steps and f"Back up its data. {steps}"
 
 
-def _fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
+def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     """List the disks. For selected machines, wake only nodes that hold their disks themselves."""
     reader = context.reader
     nodes = context.online

@@ -50,6 +50,10 @@ FAILURE_TEMPLATES = {
     RebootOutcome.HAS_FULL_ROOT_DISK: (
         "After the reboot, {machines} may not start because the root disk of {node} is full."
     ),
+    RebootOutcome.LACKS_DISK: (
+        "After the reboot, {machines} may not start because of a passed-through disk that {node} "
+        "does not list."
+    ),
     RebootOutcome.MAY_LACK_STORAGE: (
         "After the reboot, {machines} may not start because storage {storages} may be "
         "unavailable: its status could not be read."

@@ -331,6 +331,12 @@ FAILED_REPLICATION = (
     set_response("/cluster/replication", [REPLICATION_JOB]),
     set_response("/nodes/pve1/replication", [REPLICATION_JOB | {"error": "dataset is busy"}]),
 )
+DEVICE_IN_JOB = {"id": 100, "children": [{"id": "100:scsi1", "name": "/dev/sdb", "included": 1}]}
+UNLISTED_DISK = (
+    add_backup_job(BACKUP_DUE_TIME, vmid="100", left_out=[DEVICE_IN_JOB]),
+    set_response("/nodes/pve1/qemu/100/config?current=1", {"scsi1": "/dev/sdb"}),
+    set_response("/nodes/pve1/disks/list", [{"devpath": "/dev/sda"}]),
+)
 BACKUP_PROBLEMS = [
     build_problem("WARNING", [101], ["Input/output error"], *FAILED_BACKUP, subject="backup"),
     build_problem("WARNING", [300], ["lvcreate"], *FAILED_JOB, subject="backup"),
@@ -361,6 +367,15 @@ SCENARIOS = {
     "failover": [
         build_problem(
             "WARNING", [300], ["went offline"], *FAILOVER_TO_REPLICA, subject="replication"
+        )
+    ],
+    "passed-through disks": [
+        build_problem(
+            "WARNING",
+            [100],
+            ["does not list"],
+            *UNLISTED_DISK,
+            subject="disk health|backup jobs|configurations",
         )
     ],
     "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],

@@ -1,0 +1,115 @@
+"""Find the passed-through disks that a running VM needs for its next start, but its node lacks.
+
+A false alarm would be permanent, so a disk counts as unlisted only if no listed disk may be the
+one. That has these limits:
+
+- A lost /dev/sdX is missed once another disk has taken its name, and so is a lost partition of a
+  listed disk.
+- A lost ID is missed if any listed disk has no serial number. A lost `usb-` ID is missed unless all
+  listed disks are NVMe.
+- Proxmox lists neither iSCSI LUNs nor optical drives. So a LUN that is passed through as /dev/sdX
+  looks lost, and so does an optical drive without `media=cdrom`. Whether Proxmox lists NVMe over a
+  network has not been verified.
+- Only a list with details judges a VM whose first passed-through disk is still a pending change.
+"""
+
+import re
+from dataclasses import replace
+from typing import NamedTuple
+
+from ...models import Machine
+from ...text.formatting import group_by
+from ...transport.reader import ClusterReader
+from ..disks.disks import (
+    CACHED_DISK_LIST,
+    LIVE_DISK_LIST,
+    PASSED_THROUGH_GAP_LABEL,
+    DiskRow,
+    has_device_path,
+)
+from ..guests.config import (
+    Device,
+    build_pending_changes_endpoint,
+    fetch_machines_with_configs,
+    list_disks_of_next_start,
+)
+from ..guests.passed_through_disks import may_lead_to
+from .disk_lists import prefetch_disk_lists
+
+# The kinds of path whose disks Proxmox lists (`get_disks` in Diskmanage.pm). The WWN of an ATA or
+# SAS disk begins with 5, and that of an iSCSI LUN usually with 6.
+KERNEL_PATH = re.compile(r"/dev/(sd|nvme)\w+")
+ID_PATH = re.compile(r"/dev/disk/by-id/(ata-|nvme-|usb-|wwn-0x5|scsi-35).+")
+
+
+class NeededDisk(NamedTuple):
+    """A passed-through disk or partition without which a VM cannot start."""
+
+    vm: Machine
+    device: Device
+
+
+def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[NeededDisk]:
+    """Return the disks of the running VMs' next starts, if Proxmox lists their kind of path."""
+    vms = [m for m in machines if m.type == "qemu" and m.runs and not m.runs_only_for_backup]
+    needed = []
+    for vm, config in fetch_machines_with_configs(reader, vms):
+        endpoint = build_pending_changes_endpoint(vm)
+        if config.passed_through_disks or reader.has_requested(endpoint):
+            for disk in list_disks_of_next_start(config, reader.fetch_list(endpoint)):
+                if KERNEL_PATH.fullmatch(disk.name) or ID_PATH.fullmatch(disk.name):
+                    needed.append(NeededDisk(vm, disk))
+    return needed
+
+
+def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> list[NeededDisk]:
+    """Return the needed disks that their nodes do not list now. This sends no SMART query."""
+    workers = [
+        reader.api.submit(_fetch_unlisted_on_node, reader, node, disks)
+        for node, disks in group_by(needed, lambda disk: disk.vm.node).items()
+    ]
+    return [disk for worker in workers for disk in worker.result()]
+
+
+def _fetch_unlisted_on_node(
+    reader: ClusterReader, node: str, needed: list[NeededDisk]
+) -> list[NeededDisk]:
+    if reader.has_requested(CACHED_DISK_LIST, node):
+        # This records the gap if the list is late, failed or was withheld.
+        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
+        suspects = _select_unlisted(needed, reader.peek(CACHED_DISK_LIST, node) or [])
+        if reader.get_cache_age(CACHED_DISK_LIST, node) is None:
+            return suspects
+    elif cached_rows := reader.get_cached_response(CACHED_DISK_LIST, node):
+        suspects = _select_unlisted(needed, cached_rows)
+    else:
+        suspects = needed
+    if not suspects:
+        return []
+    # A disk may be newer than a cached list.
+    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+    return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+
+
+def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:
+    if not rows:  # an empty list proves nothing
+        return []
+    return [disk for disk in needed if not any(_may_be(disk.device.name, row) for row in rows)]
+
+
+def _may_be(path: str, disk: DiskRow) -> bool:
+    """Whether a path may lead to a listed disk, or to a partition of it."""
+    if KERNEL_PATH.fullmatch(path):
+        return has_device_path(path, disk)
+    serial = _normalise(disk.get("serial"))
+    if not serial or may_lead_to(path, disk):
+        return True
+    wwn = _normalise(disk.get("wwn"))
+    # A `scsi-3` ID has the WWN without its "0x". `by_id_link` is only one of a disk's IDs.
+    ids = serial, wwn, wwn.replace("0x", "scsi3"), _normalise(disk.get("by_id_link"))
+    return any(disk_id in _normalise(path) for disk_id in ids if disk_id)
+
+
+def _normalise(name: str | None) -> str:
+    """Keep the letters and digits, because udev replaces other characters in a link's name."""
+    return "" if name in (None, "unknown") else re.sub("[^0-9a-z]", "", str(name).lower())

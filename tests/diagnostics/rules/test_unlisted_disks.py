@@ -1,0 +1,352 @@
+"""Test the warning that a node no longer lists a disk that is passed through to a running VM."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.disks import build_ssd_row, list_in_backup_job, set_disk_list
+from tests.support.faults import delay_response
+from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.replay import load_recording, record_requests
+from tests.support.scenarios import healthy_recording, power_scenario
+from tests.support.transcripts import run_scenario
+
+VM = "/nodes/pve1/qemu/100"
+DISKS = "/nodes/pve1/disks/list"
+LIVE_DISKS = f"{DISKS}?skipsmart=1"
+BY_ID = "/dev/disk/by-id/"
+SYSTEM_DISK = build_ssd_row("/dev/sda", "SYS1", wwn="0x5002538e00000001")
+NAS_DISK = build_ssd_row("/dev/sdb", "NAS1")
+NVME_DISK = build_ssd_row("/dev/nvme0n1", "FAST1", type="nvme")
+LOOKUP = {"tool": "list_machines", "name": "100"}
+WARNING = (
+    "WARNING: Node pve1 does not list a disk that is passed through to VM 100 (web): /dev/sdb "
+    "(scsi1). Without it, the VM cannot start again, so a reboot would leave it off. Run ls -l "
+    "/dev/disk/by-id on pve1 to see whether the disk is gone or renamed."
+)
+
+
+def pass_through(drive="/dev/sdb", **options):
+    return set_response(f"{VM}/config?current=1", {"onboot": 1, "scsi1": drive} | options)
+
+
+def set_pending(**row):
+    return set_response(f"{VM}/pending", [{"key": "scsi1"} | row])
+
+
+def set_disks(*rows):
+    return set_disk_list(*rows), set_response(LIVE_DISKS, list(rows))
+
+
+def list_warnings(answer):
+    return [line for line in list_section(answer, "Problems") if "does not list" in line]
+
+
+LOST_DISK = pass_through(), list_in_backup_job("qemu/100", "/dev/sdb"), *set_disks(SYSTEM_DISK)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        LOOKUP,
+        {"tool": "list_machines", "details": True},
+        {"tool": "list_machines", "node": "pve1"},
+        {"tool": "list_infrastructure"},
+        {"tool": "list_storage"},
+    ],
+)
+def test_each_list_warns_once_without_another_query_of_the_disks(ask, monkeypatch, call):
+    urls = record_requests(monkeypatch)
+    answer = ask(*LOST_DISK, **call)
+    assert list_warnings(answer) == [WARNING]
+    assert WARNING in answer.data.get("attention", answer.data["notes"])
+    assert sum(DISKS in url for url in urls) == 1
+
+
+def test_another_machines_lookup_has_no_warning(ask):
+    assert not list_warnings(ask(*LOST_DISK, tool="list_machines", name="112"))
+
+
+def test_a_vm_has_one_warning_for_all_its_lost_disks(ask):
+    drives = pass_through(scsi2="/dev/sda", sata0="/dev/sdc")
+    (warning,) = list_warnings(ask(*LOST_DISK, drives, **LOOKUP))
+    assert "2 disks that are passed through to VM 100 (web): /dev/sdc (sata0), /dev/sdb" in warning
+
+
+@pytest.mark.parametrize(
+    "drive",
+    [
+        "/dev/sdb2",
+        "/dev/sdaa",
+        "/dev/nvme0n1p1",
+        "/dev/sdb,backup=0",
+        "/dev/sdb,shared=1",
+        "file=/dev/sdb,serial=SYS1",
+        f"{BY_ID}ata-Example_NAS1",
+        f"{BY_ID}ata-Example_NAS1-part1",
+        f"{BY_ID}nvme-Example_NAS1_1",
+        f"{BY_ID}nvme-eui.002538b000000001",
+        f"{BY_ID}wwn-0x5002538e00000002",
+        f"{BY_ID}scsi-35002538e00000002",
+    ],
+)
+def test_each_kind_of_path_that_proxmox_lists_is_judged(ask, drive):
+    assert list_warnings(ask(*LOST_DISK, pass_through(drive), **LOOKUP))
+
+
+def test_a_usb_id_is_lost_if_only_nvme_disks_remain(ask):
+    drive = pass_through(f"{BY_ID}usb-Example_Bridge_0001-0:0")
+    assert list_warnings(ask(drive, *set_disks(NVME_DISK), **LOOKUP))
+
+
+@pytest.mark.parametrize(
+    ("path", "fields"),
+    [
+        ("/dev/sdb", {}),
+        ("/dev/sdb3", {"health": "UNKNOWN"}),
+        ("/dev/nvme0n1p2", NVME_DISK),
+        (f"{BY_ID}ata-Example_NAS1-part1", {}),
+        (f"{BY_ID}ata-Example_WD-WCC_1", {"serial": "WD-WCC_1"}),
+        (f"{BY_ID}ata-Example", {"serial": "unknown"}),
+        (f"{BY_ID}wwn-0x5000c500a1b2c3d4", {"serial": "unknown"}),
+        (f"{BY_ID}nvme-Example_FAST1", NVME_DISK | {"by_id_link": f"{BY_ID}nvme-Example_FAST1_1"}),
+        (f"{BY_ID}nvme-Example_fast_1_1", NVME_DISK | {"serial": "FAST/1"}),
+        (f"{BY_ID}nvme-eui.002538b000000001", NVME_DISK | {"wwn": "eui.002538b000000001"}),
+        (f"{BY_ID}nvme-nvme.1b36-4e56-00000001", NVME_DISK | {"wwn": "nvme.1b36-4e56-00000001"}),
+        (f"{BY_ID}wwn-0x5000c500a1b2c3d40000000000000001", {"wwn": "0x5000c500a1b2c3d4"}),
+        (f"{BY_ID}scsi-35000c500a1b2c3d4", {"serial": "5000c500a1b2c3d4"}),
+        (f"{BY_ID}scsi-35000c500a1b2c3d4", {"wwn": "0x5000c500a1b2c3d4"}),
+        (f"{BY_ID}scsi-35000c500a1b2c3d4", {"by_id_link": f"{BY_ID}scsi-35000c500a1b2c3d4"}),
+        (f"{BY_ID}usb-Example_Bridge_0001-0:0", {"by_id_link": f"{BY_ID}ata-Example_NAS1"}),
+    ],
+)
+def test_there_is_no_warning_if_a_listed_disk_may_be_the_one(ask, path, fields):
+    assert not list_warnings(ask(pass_through(path), *set_disks(NAS_DISK | fields), **LOOKUP))
+
+
+@pytest.mark.parametrize(
+    "drive",
+    [
+        "/dev/mmcblk0",
+        "/dev/md0",
+        "/dev/mapper/data",
+        "/dev/zvol/tank/data",
+        "/dev/loop5",
+        "/dev/rbd0",
+        "/dev/drbd1000",
+        "/dev/disk/by-uuid/0A1B-2C3D",
+        "/dev/disk/by-path/pci-0000:00:17.0-ata-2",
+        f"{BY_ID}dm-name-data",
+        f"{BY_ID}wwn-0x600140500000000aaaabbbbcccc00000",
+        f"{BY_ID}scsi-3600140500000000aaaabbbbcccc00000",
+        f"{BY_ID}ata-Example_DVD1,media=cdrom",
+    ],
+)
+def test_a_device_that_proxmox_may_not_list_is_not_judged(ask, drive):
+    assert not list_warnings(ask(*LOST_DISK, pass_through(drive), **LOOKUP))
+
+
+def test_a_stopped_vm_is_not_judged(ask):
+    config = set_response(f"{VM}/config", {"scsi1": "/dev/sdb"})
+    assert not list_warnings(ask(*LOST_DISK, config, set_machine("qemu/100", status="stopped")))
+
+
+def test_a_vm_that_runs_only_for_its_backup_is_not_judged(monkeypatch):
+    state = "vm-backups/during-stopped"
+    machines = replay_state(monkeypatch, state, 0, tool="list_machines").data["machines"]
+    (vm_id,) = (machine["vm_id"] for machine in machines if machine.get("runs_only_for_backup"))
+    answer = replay_state(
+        monkeypatch,
+        state,
+        0,
+        set_response(f"/nodes/pve/qemu/{vm_id}/config?current=1", {"scsi1": "/dev/sdb"}),
+        set_disk_list(SYSTEM_DISK, node="pve"),
+        tool="list_machines",
+        name=str(vm_id),
+    )
+    assert "on disk /dev/sdb" in answer.text
+    assert not list_warnings(answer)
+
+
+def test_a_container_is_not_judged(ask):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"mp0": "/dev/sdb1,mp=/data"})
+    assert not list_warnings(ask(*LOST_DISK, config, tool="list_machines", name="200"))
+
+
+def test_a_vm_that_the_loss_has_frozen_is_judged(ask):
+    assert list_warnings(ask(*LOST_DISK, set_resource("qemu/100", status="io-error"), **LOOKUP))
+
+
+@pytest.mark.parametrize("call", [LOOKUP, {"tool": "list_storage"}])
+@pytest.mark.parametrize(
+    ("current", "change", "is_lost"),
+    [
+        ("/dev/sdb", {}, True),
+        ("/dev/sdb", {"pending": "/dev/sdb,backup=0"}, True),
+        ("/dev/sdb", {"delete": 1}, False),
+        ("/dev/sdb", {"pending": "/dev/sda"}, False),
+        ("/dev/sdb", {"pending": "local:100/vm-100-disk-1.qcow2"}, False),
+        ("/dev/sda", {"pending": "/dev/sdb"}, True),
+    ],
+)
+def test_the_drives_of_the_next_start_count(ask, call, current, change, is_lost):
+    answer = ask(*LOST_DISK, pass_through(current), set_pending(value=current, **change), **call)
+    assert list_warnings(answer) == [WARNING] * is_lost
+
+
+def test_a_lookup_judges_a_first_disk_that_is_still_pending(ask):
+    state = set_pending(pending="/dev/sdb"), *set_disks(SYSTEM_DISK)
+    assert list_warnings(ask(*state, **LOOKUP)) == [WARNING]
+
+
+def test_unread_pending_changes_do_not_excuse_the_loss(ask):
+    answer = ask(*LOST_DISK, set_response(f"{VM}/pending", None, 500), **LOOKUP)
+    assert list_warnings(answer) == [WARNING]
+
+
+def test_an_empty_list_proves_nothing(ask):
+    assert not list_warnings(ask(*LOST_DISK, *set_disks(), **LOOKUP))
+
+
+@pytest.mark.parametrize("fault", [set_response(DISKS, None, 500), delay_response(DISKS, 60)])
+def test_a_failed_list_is_a_gap_and_is_not_repeated(ask, monkeypatch, fault):
+    urls = record_requests(monkeypatch)
+    answer = ask(*LOST_DISK, fault, **LOOKUP)
+    assert not list_warnings(answer)
+    assert "passed-through disks" in " ".join(list_section(answer, "Not checked"))
+    assert not any("skipsmart" in url for url in urls)
+
+
+@pytest.mark.parametrize("arguments", [{}, {"details": True}])
+def test_no_list_is_requested_while_lvm_may_hang(monkeypatch, arguments):
+    recorded = build_recorded_call("dead-disk/grey").recorded["before"]
+    vms = [{"vmid": 900, "name": "nas", "status": "running"}]
+    state = (
+        set_response("/nodes/pve/qemu", recorded["/nodes/pve/qemu"]["data"] + vms),
+        set_response("/nodes/pve/qemu/900/config?current=1", {"scsi1": "/dev/sdz"}),
+    )
+    urls = record_requests(monkeypatch)
+    answer = replay_state(
+        monkeypatch, "dead-disk/grey", -1, *state, tool="list_machines", **arguments
+    )
+    assert not any("/disks/list" in url for url in urls)
+    assert not list_warnings(answer)
+    (gap,) = (line for line in list_section(answer, "Not checked") if "passed-through" in line)
+    assert "could hang" in gap
+
+
+class LongRunningServer:
+    """A client whose cluster changes between its calls."""
+
+    def __init__(self, patch, *state):
+        self.cluster = ChangingCluster(healthy_recording(*state))
+        self.cluster.start(patch)
+        self.urls = record_requests(patch)
+        self.client = new_client()
+
+    def change(self, *state, seconds=30):
+        self.cluster.clock.sleep(seconds)
+        self.cluster.change_to(healthy_recording(*state))
+        self.urls.clear()
+
+    def look_up(self):
+        return self.client.get_all_machines(name="100").notes
+
+    @property
+    def disk_queries(self):
+        return [url.partition("/api2/json")[2] for url in self.urls if "/disks/list" in url]
+
+
+def test_a_cached_list_is_confirmed_and_the_warning_ends_with_the_repair(monkeypatch):
+    server = LongRunningServer(monkeypatch, *LOST_DISK)
+    assert WARNING in server.look_up()
+    server.change(*LOST_DISK)
+    assert WARNING in server.look_up()
+    assert server.disk_queries == [LIVE_DISKS]
+    server.change(*LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK))
+    assert WARNING not in server.look_up()
+    assert server.disk_queries == [LIVE_DISKS]
+
+
+@pytest.mark.parametrize(("response", "is_gap"), [(([],), False), ((None, 500), True)])
+def test_an_unconfirmed_suspicion_is_no_warning(monkeypatch, response, is_gap):
+    server = LongRunningServer(monkeypatch, *LOST_DISK)
+    server.look_up()
+    server.change(*LOST_DISK, set_response(LIVE_DISKS, *response))
+    notes = server.look_up()
+    assert WARNING not in notes
+    assert ("Not checked: passed-through disks" in " ".join(notes)) is is_gap
+
+
+def test_a_loss_shows_once_list_storage_has_renewed_the_list(monkeypatch):
+    server = LongRunningServer(monkeypatch, *LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK))
+    server.look_up()
+    server.change(*LOST_DISK, seconds=601)
+    assert WARNING not in server.look_up()
+    assert not server.disk_queries
+    assert WARNING in server.client.get_all_storage().notes
+    assert WARNING in server.look_up()
+
+
+def keep_only_vm_100(recorded):
+    """Make the cluster so small that a list without arguments has details."""
+    for path, response in recorded["before"].items():
+        if path == "/cluster/resources" or path.endswith(("/qemu", "/lxc")):
+            response["data"] = [row for row in response["data"] if row.get("vmid", 100) == 100]
+
+
+def test_a_short_list_without_arguments_warns_without_a_smart_query(monkeypatch):
+    server = LongRunningServer(monkeypatch, *LOST_DISK, keep_only_vm_100)
+    assert WARNING in server.client.get_all_machines().notes
+    assert server.disk_queries == [LIVE_DISKS]
+
+
+@pytest.mark.parametrize(("seconds", "queries"), [(30, []), (7 * 3600, [LIVE_DISKS])])
+def test_a_short_list_without_arguments_uses_the_cached_list(monkeypatch, seconds, queries):
+    state = *LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK), keep_only_vm_100
+    server = LongRunningServer(monkeypatch, *state)
+    server.look_up()
+    server.change(*state, seconds=seconds)
+    assert WARNING not in server.client.get_all_machines().notes
+    assert server.disk_queries == queries
+
+
+def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(ask):
+    def read_advice(*state):
+        answer = ask(*LOST_DISK, *state, tool="list_machines", node="pve1")
+        lines = list_section(answer, "If pve1 is rebooted")
+        return [line for line in lines if "VM 100" in line and "migrating" not in line]
+
+    line = (
+        "After the reboot, VM 100 (web) may not start because of a passed-through disk that pve1 "
+        "does not list."
+    )
+    assert read_advice() == [line]
+    assert line in read_advice(set_resource("qemu/100", hastate="started"))
+    (healthy,) = read_advice(*set_disks(SYSTEM_DISK, NAS_DISK))
+    assert healthy.startswith("Rebooting pve1 restarts")
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
+@pytest.mark.parametrize("volume", ["/dev/sdb", "/srv/films", "local:100/vm-100-disk-0.qcow2"])
+def test_only_a_device_in_a_backup_job_makes_a_cluster_wide_list_read_a_configuration(
+    ask, monkeypatch, tool, volume
+):
+    urls = record_requests(monkeypatch)
+    disks = set_disks(SYSTEM_DISK)
+    ask(pass_through(), *disks, list_in_backup_job("qemu/100", "local:disk"), tool=tool)
+    usual = set(urls)
+    ask(pass_through(), *disks, list_in_backup_job("qemu/100", volume), tool=tool)
+    added = {url.partition("/api2/json")[2] for url in set(urls) - usual if "/qemu/" in url}
+    assert added == ({f"{VM}/config?current=1", f"{VM}/pending"} if "/dev" in volume else set())
+
+
+def test_a_reboot_is_sent_without_reading_the_disks(monkeypatch):
+    recorded = load_recording("vm-reboot")
+    node, vm_id = recorded["action"]["node"], recorded["action"]["vm_id"]
+    set_response(f"/nodes/{node}/qemu/{vm_id}/config?current=1", {"scsi1": "/dev/sdb"})(recorded)
+    set_disk_list(SYSTEM_DISK, node=node)(recorded)
+    answer, replay = run_scenario(power_scenario("", recorded), monkeypatch)
+    assert answer.data["finished"]
+    assert len(replay.posts) == 1
+    assert not any("/disks/" in path for path in replay.source_by_path)
