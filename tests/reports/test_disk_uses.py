@@ -9,9 +9,9 @@ import re
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.disks import build_ssd_row, set_disk_list
+from tests.support.disks import build_ssd_row, list_in_backup_job, set_disk_list
 from tests.support.faults import delay_response
-from tests.support.overrides import set_response, set_row, use_health_recording
+from tests.support.overrides import set_machine, set_response, set_row, use_health_recording
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details, set_layout
 
@@ -254,6 +254,73 @@ def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
     ]
     uses = read_uses(ask(set_disk_list(*disks), tool="list_storage"))
     assert list(uses.values()) == [use for use, _ in fields_by_use]
+
+
+NAS_LINK = "/dev/disk/by-id/ata-Example_NAS1"
+OF_VM = "passed through to VM 100 (web)"
+BLANK_NAS_DISK = f"{BLANK}; path {NAS_LINK}"
+
+
+@pytest.fixture
+def read_use_with_vm(ask):
+    """Provide a function that passes a path through to VM 100, and returns the use of /dev/sdb."""
+
+    def read_use_with_vm(path, *overrides, used=None, node="pve1", **job_options):
+        answer = ask(
+            set_disk_list(
+                build_ssd_row("/dev/sdb", "NAS1", used=used, by_id_link=NAS_LINK), node=node
+            ),
+            set_response("/nodes/pve1/qemu/100/config?current=1", {"scsi1": path}),
+            list_in_backup_job("qemu/100", path, **job_options),
+            *overrides,
+            tool="list_storage",
+        )
+        return read_uses(answer)["sdb"]
+
+    return read_use_with_vm
+
+
+@pytest.mark.parametrize(
+    ("path", "used", "use"),
+    [
+        (NAS_LINK, "ZFS", f"{OF_VM}; holds ZFS data"),
+        ("/dev/sdb", None, OF_VM),
+        (f"{NAS_LINK}-part2", "LVM", f"a partition is {OF_VM}; holds LVM data"),
+        ("/dev/sdb4", "BIOS boot", f"a partition is {OF_VM}; {BOOT_DISK}"),
+    ],
+)
+def test_a_row_names_its_guest_in_place_of_the_caution(read_use_with_vm, path, used, use):
+    assert read_use_with_vm(path, used=used) == use
+
+
+def test_a_stopped_guest_is_named(read_use_with_vm):
+    config = set_response("/nodes/pve1/qemu/100/config", {"scsi1": NAS_LINK})
+    assert read_use_with_vm(NAS_LINK, set_machine("qemu/100", status="stopped"), config) == OF_VM
+
+
+def test_a_container_is_named(read_use_with_vm):
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"mp0": "/dev/sdb1,mp=/data"})
+    use = read_use_with_vm("/dev/sdc", config, list_in_backup_job("lxc/200", "/dev/sdb1"))
+    assert use.startswith("a partition is passed through to CT 200")
+
+
+@pytest.mark.parametrize("path", ["/dev/disk/by-id/usb-Bridge_0001-0:0", "/dev/disk/by-uuid/0A1B"])
+def test_a_guest_that_is_not_certain_leaves_the_row_as_it_is(read_use_with_vm, path):
+    assert read_use_with_vm(path) == BLANK_NAS_DISK
+
+
+def test_only_the_configuration_proves_that_a_guest_has_the_disk(read_use_with_vm):
+    for response in ({}, 200), (None, 500):
+        config = set_response("/nodes/pve1/qemu/100/config?current=1", *response)
+        assert read_use_with_vm(NAS_LINK, config) == BLANK_NAS_DISK
+
+
+def test_a_guest_in_no_enabled_job_is_not_named(read_use_with_vm):
+    assert read_use_with_vm(NAS_LINK, enabled=0) == BLANK_NAS_DISK
+
+
+def test_a_guest_does_not_have_another_nodes_disk_of_the_same_name(read_use_with_vm):
+    assert read_use_with_vm("/dev/sdb", node="pve2") == BLANK_NAS_DISK
 
 
 @pytest.fixture

@@ -1,7 +1,8 @@
 """Say what is on a physical disk.
 
 People overwrite a disk because of this text, so it never calls one unused or free. Proxmox's list
-of disks knows nothing of guests, and shows nothing for a disk that a guest uses raw.
+of disks knows nothing of guests, and shows nothing for a disk that a guest uses raw. Only some
+guests' configurations are read, so the text never says that no guest uses a disk.
 
 A member of a ZFS pool is not traced by an alias, such as a path in /dev/disk/by-path or
 /dev/mapper, or by a name that fits several disks, as in some USB enclosures. Its disk then shows
@@ -23,8 +24,11 @@ from ...cluster.disks.zfs_redundancy import (
     has_resilvering_disk,
     is_resilvering,
 )
+from ...cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
+from ...models import Machine
 from ...text.formatting import format_duration, inflect, join_present
+from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.reader import ClusterReader
@@ -33,7 +37,8 @@ from .scrubs import has_running_resilver
 
 ROLES_WITHOUT_DATA = ("cache device", "spare")  # these are never mirrored or resilvered
 ZFS_USED_VALUES = ("ZFS", "ZFS reserved", "zfs_member")
-UNKNOWN_ZFS_DATA = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+ZFS_DATA = "holds ZFS data"
+UNKNOWN_ZFS_DATA = f"{ZFS_DATA}, but its pool is unknown, and a guest may use the disk"
 BOOT_PARTITION = "has a boot partition"
 DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file system
     **dict.fromkeys(ZFS_USED_VALUES, UNKNOWN_ZFS_DATA),
@@ -52,8 +57,13 @@ LIST_FROM_BEFORE_BOOT = (
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
 
-def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) -> list[str | None]:
-    """Say what is on each disk of a node's RECENT_DISK_LIST. None means that it is unknown."""
+def explain_disk_uses(
+    reader: ClusterReader, node: str, disks: list[DiskRow], guests: list[Machine]
+) -> list[str | None]:
+    """Say what is on each disk of a node's RECENT_DISK_LIST. None means that it is unknown.
+
+    `guests` are those machines of the node whose configurations are searched for the disks.
+    """
     if _probe_outdated_list(reader, node, disks):
         return [None] * len(disks)
     pools = fetch_zfs_pools(reader, [node])
@@ -66,7 +76,8 @@ def explain_disk_uses(reader: ClusterReader, node: str, disks: list[DiskRow]) ->
         certain_members = [member for member, keys in traces if keys == {key}]
         # The list of disks is older than the pools' status, so a new member can look blank in it.
         may_be_member = not are_pools_known or any(key in keys for _, keys in traces)
-        if use := _describe_use(disk, certain_members):
+        users = fetch_disk_users(reader, disk, disks, guests)
+        if use := _describe_use(disk, certain_members, users):
             uses.append(use)
         elif may_be_member:
             uses.append(None)
@@ -100,24 +111,36 @@ def _probe_outdated_list(reader: ClusterReader, node: str, disks: list[DiskRow])
     return False
 
 
-def _describe_use(disk: DiskRow, members: list[ZfsMember]) -> str:
+def _describe_use(disk: DiskRow, members: list[ZfsMember], users: DiskUsers) -> str:
     """Name everything that is known to be on a disk, or return "" if nothing is."""
     ceph_role = describe_ceph_role(disk)
     return join_present(
+        _describe_guests(users),
         *map(_describe_member, members),
         ceph_role and f"used for {ceph_role}",
-        _describe_other_contents(disk, members, has_ceph_role=bool(ceph_role)),
+        _describe_other_contents(disk, members, users, has_ceph_role=bool(ceph_role)),
         separator="; ",
     )
 
 
-def _describe_other_contents(disk: DiskRow, members: list[ZfsMember], has_ceph_role: bool) -> str:
+def _describe_guests(users: DiskUsers) -> str:
+    if not users.machines:
+        return ""
+    text = f"passed through to {format_names_or_count(users.machines)}"
+    return f"a partition is {text}" if users.has_only_partitions else text
+
+
+def _describe_other_contents(
+    disk: DiskRow, members: list[ZfsMember], users: DiskUsers, has_ceph_role: bool
+) -> str:
     """Say what else Proxmox found, so that a cache partition does not hide a disk's data."""
     used = sanitize(disk.get("used") or "", 40)
     if any(member.role in ESSENTIAL_ROLES for member in members):
         return BOOT_PARTITION if used in BOOT_PARTITIONS else ""  # anything else may be outdated
     if (members and used in ZFS_USED_VALUES) or (has_ceph_role and used == "LVM"):
         return ""
+    if users.machines and used in ZFS_USED_VALUES:
+        return ZFS_DATA
     return used and DESCRIPTION_BY_USED.get(used, f"holds {used}")
 
 
