@@ -28,6 +28,10 @@ UNAVAILABLE_STORAGE_PATTERN = re.compile(
     r"storage '[\w.-]+' (is not online|is disabled|is not available on node|does not exist)"
     r"|(activate|connection check for) storage '"
 )
+# LVM thin and ZFS name a missing volume without its storage. Example: vm-108-disk-1
+MISSING_VOLUME_PATTERN = re.compile(
+    r"(?:no such logical volume [^/\s]+/|no zvol device link for ')([\w./-]+)"
+)
 # The first message is from qemu-server, and the others from pve-container. LXC shows the errors of
 # the pre-start hook only in its debug output, so a container usually gets the advice for LXC.
 CONTENT_TYPE_PATTERN = re.compile(
@@ -220,7 +224,12 @@ def _advise_on_content_type(content_type: str) -> str:
 def _explain_affected_volumes(reader: ClusterReader, machine: Machine | None, reason: str) -> str:
     """Name the disks and ISOs that an error about a volume or a storage concerns."""
     names = re.findall(r"(?:volume|storage) '([^']+)'", reason)
-    config = fetch_config(reader, machine) if machine and names else None
+    missing = MISSING_VOLUME_PATTERN.search(reason)
+    config = fetch_config(reader, machine) if machine and (names or missing) else None
+    if config and missing:
+        # Volumes on different storages can have the same name.
+        matches = [v.name for v in config.volumes if v.name == f"{v.storage}:{missing[1]}"]
+        names += matches if len(matches) == 1 else []
     volumes = [
         volume
         for volume in (config.volumes if config else ())

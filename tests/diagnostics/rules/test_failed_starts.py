@@ -5,6 +5,7 @@ import pytest
 from tests.support.events import add_task_at
 from tests.support.overrides import set_machine, set_response, set_row, set_storage
 from tests.support.periods import replay_state
+from tests.support.replay import record_requests
 
 
 @pytest.mark.parametrize("position", [0, 1])
@@ -43,6 +44,50 @@ def test_a_failed_start_says_what_it_concerns_or_where_to_look(ask, error, advic
     config = set_response("/nodes/pve1/qemu/102/config", VOLUMES)
     (warning,) = ask(config, add_task_at(0, "qmstart", 102, status=error)).data["attention"]
     assert warning.endswith(f'". {advice}')
+
+
+MISSING_ON_LVM_THIN = "no such logical volume pve/{}"
+MISSING_ON_ZFS = "timeout: no zvol device link for '{}' found after 300 sec."
+
+
+def fail_start(error, **volumes):
+    config = set_response("/nodes/pve1/qemu/102/config", volumes)
+    return config, add_task_at(0, "qmstart", 102, status=error)
+
+
+@pytest.mark.parametrize("error", [MISSING_ON_LVM_THIN, MISSING_ON_ZFS])
+@pytest.mark.parametrize(
+    ("name", "drive"),
+    [("vm-102-disk-1", "scsi1"), ("vm-102-disk-10", "scsi10"), ("vm-102-disk-2", None)],
+)
+def test_a_missing_volume_is_traced_by_its_whole_name(ask, error, name, drive):
+    state = fail_start(error.format(name), scsi1="a:vm-102-disk-1", scsi10="a:vm-102-disk-10")
+    (warning,) = ask(*state).data["attention"]
+    assert warning.endswith(f'". This concerns its disk {drive}.' if drive else '".')
+    assert warning in ask(*state, tool="list_machines", name="102").text
+
+
+def test_the_missing_volume_of_a_linked_clone_is_traced(ask):
+    name = "base-900-disk-0/vm-102-disk-0"
+    state = fail_start(MISSING_ON_ZFS.format(name), virtio0=f"local-zfs:{name}")
+    assert "This concerns its disk virtio0." in ask(*state).text
+
+
+@pytest.mark.parametrize("other", ["scsi1", "unused0"])  # it may have been detached since
+def test_no_drive_is_named_if_several_volumes_have_the_name(ask, other):
+    volumes = {"scsi0": "local-zfs:vm-102-disk-0", other: "local-lvm:vm-102-disk-0"}
+    state = fail_start(MISSING_ON_LVM_THIN.format("vm-102-disk-0"), **volumes)
+    (warning,) = ask(*state).data["attention"]
+    assert warning.endswith('vm-102-disk-0".')
+
+
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
+def test_tracing_a_missing_volume_adds_no_request(ask, monkeypatch, tool):
+    urls = record_requests(monkeypatch)
+    ask(*fail_start("start failed: QEMU exited with code 1"), tool=tool)
+    usual = set(urls)
+    ask(*fail_start(MISSING_ON_LVM_THIN.format("vm-102-disk-0")), tool=tool)
+    assert set(urls) == usual
 
 
 @pytest.mark.parametrize(
