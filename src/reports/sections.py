@@ -22,6 +22,7 @@ MAX_FINDING_CHARS = 3_000  # a finding about space can name over 30 machines
 NUMBER = re.compile(r"\d+")
 
 PROBLEMS = "Problems"
+DISKS = "Disks"
 NOTES = "Notes"
 NOT_CHECKED = "Not checked"
 FIXED_OFFSET_REMARK = (
@@ -56,6 +57,7 @@ class Layout:
 
     before_rows: Sequence[Section] = field(default=(), repr=False)
     after_rows: Sequence[Section] = field(default=(), repr=False)
+    disks_title: str = field(default=DISKS, repr=False)  # in list_storage; it can give their age
 
 
 def format_problems(findings: Iterable[Finding]) -> list[str]:

@@ -8,18 +8,20 @@ import re
 
 import pytest
 
+from src.app.rendering.response import render
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.disks import build_ssd_row, list_in_backup_job, set_disk_list
 from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_response, set_row, use_health_recording
 from tests.support.periods import build_recorded_call, list_section, replay_state
+from tests.support.scenarios import healthy_recording
 from tests.support.zfs_layouts import POOLS, build_disk, build_vdev, set_details, set_layout
 
 DISKS = "/nodes/pve/disks/list"
 IN_MIRROR = 'in mirror-0 of ZFS pool "tank"'
-BLANK = "no partitions or file system found (confirm with lsblk -f), but a guest may use it"
+BLANK = "no partitions or file system found (confirm with lsblk -f), but a guest may be using it"
 PATH_OF_SDB = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0003"
-UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may use the disk"
+UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may be using the disk"
 BOOT_DISK = "has a boot partition, and may hold the node's system"
 RUNNING_RESILVER = "resilver in progress since Thu Dec 17 18:56:31 2026"
 
@@ -56,7 +58,7 @@ def test_each_disk_of_a_real_host_has_its_use(list_uses):
     uses = list_uses()
     assert uses["sda"] == uses["sdg"] == f"ONLINE {IN_MIRROR}"
     assert uses["sde"] == uses["sdf"] == uses["sdh"] == 'ONLINE in raidz1-0 of ZFS pool "media"'
-    assert uses["sdj"] == 'ONLINE in mirror-0 of ZFS pool "rpool"; has a boot partition'
+    assert uses["sdj"] == f'ONLINE in mirror-0 of ZFS pool "rpool"; {BOOT_DISK}'
     assert uses["sdb"] == f"{BLANK}; path {PATH_OF_SDB}"
     assert uses["sdi"] == "holds LVM data"
     assert uses["vda"] == "holds ext4"
@@ -101,7 +103,7 @@ def test_log_and_cache_devices_have_their_roles(list_uses):
 def test_a_mirrored_special_device_has_its_group_and_its_role(list_uses):
     special = build_vdev("mirror-1", build_disk("HDD0002"), "ONLINE")
     layout = set_layout("tank", build_disk("HDD0001"), special=special)
-    uses = list_uses(layout, change_disk("sdg", used="ext4"))  # the pool's status is newer
+    uses = list_uses(layout)
     assert uses["sdg"] == 'ONLINE in mirror-1 of ZFS pool "tank" as a special device'
 
 
@@ -148,8 +150,8 @@ def test_the_disks_of_a_pool_that_is_not_imported_may_be_a_guests(list_uses):
 
 
 def test_the_pools_status_wins_over_the_older_list_of_disks(list_uses):
-    uses = list_uses(change_disk("sda", used="ext4"), state="log-and-cache-failed")
-    assert uses["sda"] == uses["sdb"] == f"ONLINE {IN_MIRROR}"
+    uses = list_uses(state="log-and-cache-failed")
+    assert uses["sdb"] == f"ONLINE {IN_MIRROR}"  # the list shows it as blank
     assert uses["sdg"] == UNKNOWN_POOL  # /dev/sdb has replaced it
 
 
@@ -175,6 +177,14 @@ def test_the_pools_of_one_node_say_nothing_about_another_nodes_disks(ask):
 def test_a_lost_member_is_not_traced_by_a_name_that_the_kernel_reuses(list_uses, state):
     member = build_disk("", state) | {"name": "/dev/sdb1"}
     assert list_uses(set_second_member(member))["sdb"].startswith(BLANK)
+
+
+def test_a_lost_member_is_not_traced_by_the_name_of_an_nvme_partition(list_uses):
+    nvme = change_disk("sdb", devpath="/dev/nvme0n1")
+    lost = build_disk("", "UNAVAIL") | {"name": "/dev/nvme0n1p1"}
+    assert list_uses(nvme, set_second_member(lost))["nvme0n1"].startswith(BLANK)
+    working = lost | {"state": "ONLINE"}
+    assert list_uses(nvme, set_second_member(working))["nvme0n1"] == f"ONLINE {IN_MIRROR}"
 
 
 @pytest.mark.parametrize(
@@ -230,6 +240,26 @@ def test_a_cache_partition_does_not_hide_a_disks_other_uses(list_uses, fields, o
     layout = set_layout("tank", build_disk("HDD0001"), cache=build_disk("HDD0009"))
     uses = list_uses(layout, change_disk("sdi", **fields))
     assert uses["sdi"] == f'ONLINE in ZFS pool "tank" as a cache device{other_uses}'
+
+
+@pytest.mark.parametrize(
+    ("used", "other_use"),
+    [
+        ("LVM", "; holds LVM data"),
+        ("ext4", "; holds ext4"),
+        ("BIOS boot", f"; {BOOT_DISK}"),
+        ("ZFS", ""),
+        ("zfs_member", ""),
+    ],
+)
+def test_a_mirrored_partition_does_not_hide_a_disks_other_contents(list_uses, used, other_use):
+    assert list_uses(change_disk("sda", used=used))["sda"] == f"ONLINE {IN_MIRROR}{other_use}"
+
+
+def test_the_caution_about_guests_does_not_read_as_a_permission(list_uses):
+    uses = list_uses(change_disk("sdi", used="ZFS"))
+    assert "a guest may be using" in uses["sdb"]
+    assert "a guest may be using" in uses["sdi"]
 
 
 def test_other_disks_have_their_ceph_role_or_what_proxmox_found(ask):
@@ -344,15 +374,16 @@ def set_uptime(seconds):
     return set_row("/nodes", "node", "pve", uptime=seconds)
 
 
-@pytest.mark.parametrize("uptime", [9000, None])
+@pytest.mark.parametrize("uptime", [9000, 485, None])
 def test_a_cached_list_keeps_the_uses_unless_a_reboot_is_known(age_client, uptime):
     disks = age_client(480, set_uptime(uptime)).get_all_storage().disks
     assert disks
     assert all(disk.use for disk in disks)
 
 
-def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client):
-    result = age_client(480, set_uptime(60)).get_all_storage()
+@pytest.mark.parametrize("uptime", [60, 478])
+def test_a_list_from_before_a_reboot_gives_no_disk_a_use(age_client, uptime):
+    result = age_client(480, set_uptime(uptime)).get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
     assert "older than the node's last boot" in " ".join(result.notes)
 
@@ -362,3 +393,35 @@ def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(age_clie
     result = client.get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
     assert "figures shown are old" in " ".join(result.notes)
+
+
+@pytest.mark.parametrize("uptime", [9000, 60])
+@pytest.mark.parametrize(("seconds", "age", "wait"), [(65, 1, 9), (490, 8, 2), (590, 9, 1)])
+def test_both_forms_give_the_age_of_an_old_list_once(age_client, seconds, age, wait, uptime):
+    text, content = render(age_client(seconds, set_uptime(uptime)).get_all_storage())
+    remark = f"the list from pve is {age} min old, and a new one is available in {wait} min"
+    assert f"\nDisks ({remark})\n- /dev/" in text
+    assert f"Disks: {remark}." in content["notes"]
+    assert text.count("is available") == str(content).count("is available") == 1
+
+
+@pytest.mark.parametrize("seconds", [50, 601])
+def test_a_recent_or_renewed_list_has_no_age(age_client, seconds):
+    text, content = render(age_client(seconds).get_all_storage())
+    assert "\nDisks\n- /dev/" in text
+    assert "min old" not in str(content)
+
+
+def test_the_age_of_a_timeout_is_not_given_for_the_list_that_stands_in(monkeypatch):
+    worn = set_disk_list(build_ssd_row("/dev/sda", "SSD1", wearout=5))
+    cluster = ChangingCluster(healthy_recording(worn))
+    cluster.start(monkeypatch)
+    client = new_client()
+    client.get_all_storage()
+    cluster.change_to(healthy_recording(delay_response("/nodes/pve1/disks/list", 60)))
+    for _ in range(2):
+        cluster.clock.sleep(120)
+        result = client.get_all_storage()
+    assert result.disks
+    assert "figures shown are old" in " ".join(result.notes)
+    assert "min old" not in " ".join(result.notes)

@@ -53,12 +53,16 @@ def render(result: ToolResult) -> RenderedResult:
                 result,
                 {
                     "Storages": (merged, rows.format_storage),
-                    "Disks": (result.disks, rows.format_disk),
+                    _get_layout(result).disks_title: (result.disks, rows.format_disk),
                 },
                 {"storages": (result.storages, vars), "disks": (result.disks, vars)},
             )
         case PowerResult():
             return result.message, vars(result)
+
+
+def _get_layout(result: ToolResult) -> Layout:
+    return result if isinstance(result, Layout) else Layout()
 
 
 def _render_machines(result: Machines) -> RenderedResult:
@@ -99,7 +103,7 @@ def _render_list(
     omission_hint: str = "",
 ) -> RenderedResult:
     """Render a list tool's result. `ranking` has the indexes of the rows, most important first."""
-    layout = result if isinstance(result, Layout) else Layout()
+    layout = _get_layout(result)
     has_notes = isinstance(result, Machines) and any(machine.notes for machine in result)
     data_note = UNTRUSTED_NOTES_NOTE if has_notes else UNTRUSTED_DATA_NOTE
     heading = f"{result.summary}.\nLocal time: {result.local_time}.\n{data_note}"

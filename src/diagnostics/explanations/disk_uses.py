@@ -19,7 +19,6 @@ from ...cluster.disks.disks import (
 )
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
 from ...cluster.disks.zfs_redundancy import (
-    ESSENTIAL_ROLES,
     LOST_STATES,
     has_resilvering_disk,
     is_resilvering,
@@ -27,9 +26,10 @@ from ...cluster.disks.zfs_redundancy import (
 from ...cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users
 from ...cluster.storage.boot_disks import BOOT_PARTITIONS
 from ...models import Machine
-from ...text.formatting import format_duration, inflect, join_present
+from ...text.formatting import group_by, inflect, join_present, join_truncated
 from ...text.names import format_names_or_count
 from ...text.sanitize import quote, sanitize
+from ...text.times import MINUTE
 from ...transport.cache import Ttl
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
@@ -38,11 +38,10 @@ from .scrubs import has_running_resilver
 ROLES_WITHOUT_DATA = ("cache device", "spare")  # these are never mirrored or resilvered
 ZFS_USED_VALUES = ("ZFS", "ZFS reserved", "zfs_member")
 ZFS_DATA = "holds ZFS data"
-UNKNOWN_ZFS_DATA = f"{ZFS_DATA}, but its pool is unknown, and a guest may use the disk"
-BOOT_PARTITION = "has a boot partition"
+UNKNOWN_ZFS_DATA = f"{ZFS_DATA}, but its pool is unknown, and a guest may be using the disk"
 DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file system
     **dict.fromkeys(ZFS_USED_VALUES, UNKNOWN_ZFS_DATA),
-    **dict.fromkeys(BOOT_PARTITIONS, f"{BOOT_PARTITION}, and may hold the node's system"),
+    **dict.fromkeys(BOOT_PARTITIONS, "has a boot partition, and may hold the node's system"),
     "LVM": "holds LVM data",
     "LVM2_member": "holds LVM data",
     "linux_raid_member": "holds software RAID data",
@@ -51,8 +50,7 @@ DESCRIPTION_BY_USED = {  # any other value of `used` is the type of a file syste
     "Device Mapper": "used by Device Mapper",
 }
 LIST_FROM_BEFORE_BOOT = (
-    "the cached list of disks is older than the node's last boot, so device names may have "
-    f"changed; a new list is available within {format_duration(Ttl.RECENT_DISK_LIST)}"
+    "the cached list of disks is older than the node's last boot, so device names may have changed"
 )
 MAX_PATH_CHARS = 300  # a file name has at most 255
 
@@ -84,6 +82,24 @@ def explain_disk_uses(
         else:
             uses.append(_describe_blank_disk(disk, disks))
     return uses
+
+
+def explain_age_of_lists(reader: ClusterReader) -> str:
+    """Say which nodes' RECENT_DISK_LIST is over a minute old, or return "" if none is.
+
+    A list that stands in after a timeout has no known age. Its gap says that it is old.
+    """
+    minutes_by_node = {}
+    for node in reader.online:
+        age = reader.get_cache_age(RECENT_DISK_LIST, node) or 0
+        rows = reader.peek(RECENT_DISK_LIST, node)
+        if rows and age > MINUTE:
+            minutes_by_node[node] = int(age // MINUTE)
+    return "; ".join(
+        f"the list from {join_truncated(nodes)} is {minutes} min old, and a new one is available "
+        f"in {Ttl.RECENT_DISK_LIST // MINUTE - minutes} min"
+        for minutes, nodes in group_by(minutes_by_node, lambda node: minutes_by_node[node]).items()
+    )
 
 
 def describe_ceph_role(disk: DiskRow) -> str:
@@ -133,10 +149,8 @@ def _describe_guests(users: DiskUsers) -> str:
 def _describe_other_contents(
     disk: DiskRow, members: list[ZfsMember], users: DiskUsers, has_ceph_role: bool
 ) -> str:
-    """Say what else Proxmox found, so that a cache partition does not hide a disk's data."""
+    """Say what else Proxmox found, so that a partition in a pool does not hide other data."""
     used = sanitize(disk.get("used") or "", 40)
-    if any(member.role in ESSENTIAL_ROLES for member in members):
-        return BOOT_PARTITION if used in BOOT_PARTITIONS else ""  # anything else may be outdated
     if (members and used in ZFS_USED_VALUES) or (has_ceph_role and used == "LVM"):
         return ""
     if users.machines and used in ZFS_USED_VALUES:
@@ -180,7 +194,7 @@ def _describe_blank_disk(disk: DiskRow, disks: list[DiskRow]) -> str:
     # Disks with the same serial number all report a link that leads to only one of them.
     claimants = {identify_disk(other) for other in disks if other.get("by_id_link") == link}
     return join_present(
-        "no partitions or file system found (confirm with lsblk -f), but a guest may use it",
+        "no partitions or file system found (confirm with lsblk -f), but a guest may be using it",
         link and len(claimants) == 1 and f"path {sanitize(link, MAX_PATH_CHARS)}",
         separator="; ",
     )
