@@ -145,10 +145,10 @@ class ResponseCache:
         return request
 
     def get_response(self, endpoint: Endpoint[Any]) -> Any:
-        """Return the endpoint's response if it is cached and may be reused, and otherwise None."""
+        """Return the endpoint's unexpired response, even if it shows a problem, or else None."""
         with self._lock:
             cached = self._entries.get(endpoint.key)
-        if cached and is_answered(cached.request.response) and cached.age < cached.max_reuse_age:
+        if cached and is_answered(cached.request.response) and cached.age < endpoint.cache_ttl:
             return cached.request.response.result()
         return None
 

@@ -124,6 +124,8 @@ CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=Non
 LIVE_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     "nodes/{node}/disks/list?skipsmart=1", PASSED_THROUGH_GAP_LABEL, timeout=5.0
 )
+# The parser is part of an endpoint's key, so one call can request both this and the live list.
+CACHED_LIST_WITHOUT_SMART = replace(LIVE_DISK_LIST, cache_ttl=Ttl.DISKS, parse=parse_rows)
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )

@@ -22,6 +22,7 @@ from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ..disks.disks import (
     CACHED_DISK_LIST,
+    CACHED_LIST_WITHOUT_SMART,
     LIVE_DISK_LIST,
     PASSED_THROUGH_GAP_LABEL,
     DiskRow,
@@ -74,21 +75,28 @@ def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> lis
 def _fetch_unlisted_on_node(
     reader: ClusterReader, node: str, needed: list[NeededDisk]
 ) -> list[NeededDisk]:
+    rows, is_cached = _fetch_known_disks(reader, node)
+    unlisted = _select_unlisted(needed, rows)
+    if unlisted and is_cached:  # a disk may be newer than the list
+        prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+        return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+    return unlisted
+
+
+def _fetch_known_disks(reader: ClusterReader, node: str) -> tuple[list[DiskRow], bool]:
+    """Return a node's disks, and whether they come from the cache.
+
+    A call that does not read the disks' health prefers the list of one that did, so both agree.
+    """
     if reader.has_requested(CACHED_DISK_LIST, node):
-        # This records the gap if the list is late, failed or was withheld.
-        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
-        suspects = _select_unlisted(needed, reader.peek(CACHED_DISK_LIST, node) or [])
-        if reader.get_cache_age(CACHED_DISK_LIST, node) is None:
-            return suspects
-    elif cached_rows := reader.get_cached_response(CACHED_DISK_LIST, node):
-        suspects = _select_unlisted(needed, cached_rows)
+        endpoint = replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL)
+    elif rows := reader.get_cached_response(CACHED_DISK_LIST, node):
+        return rows, True
     else:
-        suspects = needed
-    if not suspects:
-        return []
-    # A disk may be newer than a cached list.
-    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
-    return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+        endpoint = CACHED_LIST_WITHOUT_SMART
+        prefetch_disk_lists(reader, endpoint, [node])
+    reader.fetch(endpoint, node)  # records any gap; unlike `peek`, it can return an old stand-in
+    return reader.peek(endpoint, node) or [], reader.get_cache_age(endpoint, node) is not None
 
 
 def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:

@@ -299,6 +299,28 @@ def test_a_short_list_without_arguments_warns_without_a_smart_query(monkeypatch)
     server = LongRunningServer(monkeypatch, *LOST_DISK, keep_only_vm_100)
     assert WARNING in server.client.get_all_machines().notes
     assert server.disk_queries == [LIVE_DISKS]
+    server.change(*LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK), keep_only_vm_100)
+    assert WARNING not in server.client.get_all_machines().notes
+    assert server.disk_queries == [LIVE_DISKS]
+
+
+def test_a_short_list_without_arguments_does_not_scan_healthy_disks_again(monkeypatch):
+    state = *LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK), keep_only_vm_100
+    server = LongRunningServer(monkeypatch, *state)
+    server.client.get_all_machines()
+    server.change(*state, seconds=3600)
+    assert WARNING not in server.client.get_all_machines().notes
+    assert not server.disk_queries
+
+
+@pytest.mark.parametrize("health", ["PASSED", "FAILED!"])
+def test_a_short_list_without_arguments_knows_what_list_storage_has_found(monkeypatch, health):
+    state = *LOST_DISK, keep_only_vm_100
+    server = LongRunningServer(monkeypatch, *state, *set_disks(SYSTEM_DISK, NAS_DISK))
+    server.client.get_all_machines()
+    server.change(*state, *set_disks(SYSTEM_DISK | {"health": health}))
+    assert WARNING in server.client.get_all_storage().notes
+    assert WARNING in server.client.get_all_machines().notes
 
 
 @pytest.mark.parametrize(("seconds", "queries"), [(30, []), (7 * 3600, [LIVE_DISKS])])
