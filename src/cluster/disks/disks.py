@@ -121,11 +121,14 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)
 # The same rows without smartctl. The request still scans LVM, so it can hang on a dead disk.
+# It is always sent anew. The cache keeps the response only for `get_cached_response`.
 LIVE_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
-    "nodes/{node}/disks/list?skipsmart=1", PASSED_THROUGH_GAP_LABEL, timeout=5.0
+    "nodes/{node}/disks/list?skipsmart=1",
+    PASSED_THROUGH_GAP_LABEL,
+    timeout=5.0,
+    cache_ttl=Ttl.DISKS,
+    max_age=0,
 )
-# The parser is part of an endpoint's key, so one call can request both this and the live list.
-CACHED_LIST_WITHOUT_SMART = replace(LIVE_DISK_LIST, cache_ttl=Ttl.DISKS, parse=parse_rows)
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
 )

@@ -22,7 +22,6 @@ from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ..disks.disks import (
     CACHED_DISK_LIST,
-    CACHED_LIST_WITHOUT_SMART,
     LIVE_DISK_LIST,
     PASSED_THROUGH_GAP_LABEL,
     DiskRow,
@@ -75,28 +74,26 @@ def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> lis
 def _fetch_unlisted_on_node(
     reader: ClusterReader, node: str, needed: list[NeededDisk]
 ) -> list[NeededDisk]:
-    rows, is_cached = _fetch_known_disks(reader, node)
-    unlisted = _select_unlisted(needed, rows)
-    if unlisted and is_cached:  # a disk may be newer than the list
-        prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
-        return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
-    return unlisted
-
-
-def _fetch_known_disks(reader: ClusterReader, node: str) -> tuple[list[DiskRow], bool]:
-    """Return a node's disks, and whether they come from the cache.
-
-    A call that does not read the disks' health prefers the list of one that did, so both agree.
-    """
     if reader.has_requested(CACHED_DISK_LIST, node):
-        endpoint = replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL)
-    elif rows := reader.get_cached_response(CACHED_DISK_LIST, node):
-        return rows, True
-    else:
-        endpoint = CACHED_LIST_WITHOUT_SMART
-        prefetch_disk_lists(reader, endpoint, [node])
-    reader.fetch(endpoint, node)  # records any gap; unlike `peek`, it can return an old stand-in
-    return reader.peek(endpoint, node) or [], reader.get_cache_age(endpoint, node) is not None
+        # This records any gap. Its result can be an old list that stands in, unlike that of `peek`.
+        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
+        rows = reader.peek(CACHED_DISK_LIST, node)
+        if rows and reader.get_cache_age(CACHED_DISK_LIST, node) is None:
+            return _select_unlisted(needed, rows)
+    if not _needs_live_list(reader, node, needed):
+        return []
+    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+    return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+
+
+def _needs_live_list(reader: ClusterReader, node: str, needed: list[NeededDisk]) -> bool:
+    """A cached list that lacks a disk only raises the suspicion, because the disk may be newer."""
+    responses = (reader.get_cached_response(e, node) for e in (CACHED_DISK_LIST, LIVE_DISK_LIST))
+    cached_lists = [rows for rows in responses if rows is not None]
+    if cached_lists:
+        return any(_select_unlisted(needed, rows) for rows in cached_lists)
+    # If the full list is late or has failed, a second one could hang too.
+    return not reader.has_requested(CACHED_DISK_LIST, node)
 
 
 def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:

@@ -301,6 +301,7 @@ def test_a_short_list_without_arguments_warns_without_a_smart_query(monkeypatch)
     assert server.disk_queries == [LIVE_DISKS]
     server.change(*LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK), keep_only_vm_100)
     assert WARNING not in server.client.get_all_machines().notes
+    server.client.get_all_machines()
     assert server.disk_queries == [LIVE_DISKS]
 
 
@@ -331,6 +332,26 @@ def test_a_short_list_without_arguments_uses_the_cached_list(monkeypatch, second
     server.change(*state, seconds=seconds)
     assert WARNING not in server.client.get_all_machines().notes
     assert server.disk_queries == queries
+
+
+def test_a_warning_stays_while_the_full_list_is_slow(monkeypatch):
+    state = *LOST_DISK, keep_only_vm_100, delay_response(DISKS, 8)
+    server = LongRunningServer(monkeypatch, *state)
+    assert WARNING in server.client.get_all_machines().notes
+    server.change(*state)
+    assert WARNING in server.look_up()
+
+
+def test_a_warning_stays_after_the_full_list_has_failed(monkeypatch):
+    state = *LOST_DISK, keep_only_vm_100
+    server = LongRunningServer(monkeypatch, *state, *set_disks(SYSTEM_DISK, NAS_DISK))
+    server.client.get_all_machines()
+    server.change(*state)
+    server.client.get_all_storage()
+    assert WARNING in server.client.get_all_machines().notes
+    server.change(*state, set_response(DISKS, None, 500), seconds=601)
+    assert "Not checked: disk health" in " ".join(server.client.get_all_storage().notes)
+    assert WARNING in server.client.get_all_machines().notes
 
 
 def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(ask):
