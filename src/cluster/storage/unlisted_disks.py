@@ -11,6 +11,9 @@ one. That has these limits:
   looks lost, and so does an optical drive without `media=cdrom`. Whether Proxmox lists NVMe over a
   network has not been verified.
 - Only a list with details judges a VM whose first passed-through disk is still a pending change.
+
+The gate lets a confirmation pass a pending list with SMART. If LVM has just begun to hang, one call
+can therefore use both of the gate's attempts.
 """
 
 import re
@@ -74,26 +77,28 @@ def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> lis
 def _fetch_unlisted_on_node(
     reader: ClusterReader, node: str, needed: list[NeededDisk]
 ) -> list[NeededDisk]:
-    if reader.has_requested(CACHED_DISK_LIST, node):
-        # This records any gap. Its result can be an old list that stands in, unlike that of `peek`.
-        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
-        rows = reader.peek(CACHED_DISK_LIST, node)
+    reads_full_list = reader.has_requested(CACHED_DISK_LIST, node)
+    if reads_full_list:
+        rows = reader.peek(CACHED_DISK_LIST, node)  # `fetch` can return an old list that stands in
         if rows and reader.get_cache_age(CACHED_DISK_LIST, node) is None:
             return _select_unlisted(needed, rows)
-    if not _needs_live_list(reader, node, needed):
-        return []
-    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
-    return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+    if _needs_live_list(reader, node, needed, reads_full_list):
+        prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+        return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+    if reads_full_list:  # record a gap if that list is late or has failed
+        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
+    return []
 
 
-def _needs_live_list(reader: ClusterReader, node: str, needed: list[NeededDisk]) -> bool:
+def _needs_live_list(
+    reader: ClusterReader, node: str, needed: list[NeededDisk], reads_full_list: bool
+) -> bool:
     """A cached list that lacks a disk only raises the suspicion, because the disk may be newer."""
     responses = (reader.get_cached_response(e, node) for e in (CACHED_DISK_LIST, LIVE_DISK_LIST))
     cached_lists = [rows for rows in responses if rows is not None]
     if cached_lists:
         return any(_select_unlisted(needed, rows) for rows in cached_lists)
-    # If the full list is late or has failed, a second one could hang too.
-    return not reader.has_requested(CACHED_DISK_LIST, node)
+    return not reads_full_list  # if the full list is late or has failed, a second could hang too
 
 
 def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:

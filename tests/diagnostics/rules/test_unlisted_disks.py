@@ -334,12 +334,21 @@ def test_a_short_list_without_arguments_uses_the_cached_list(monkeypatch, second
     assert server.disk_queries == queries
 
 
-def test_a_warning_stays_while_the_full_list_is_slow(monkeypatch):
-    state = *LOST_DISK, keep_only_vm_100, delay_response(DISKS, 8)
+@pytest.mark.parametrize("call", ["lookup", "overview", "storage"])
+def test_a_warning_stays_while_the_full_list_is_slow(monkeypatch, call):
+    delays = (delay_response(f"/nodes/pve{number}/disks/list", 20) for number in (1, 2, 3))
+    state = *LOST_DISK, keep_only_vm_100, *delays
     server = LongRunningServer(monkeypatch, *state)
     assert WARNING in server.client.get_all_machines().notes
     server.change(*state)
-    assert WARNING in server.look_up()
+    if call == "overview":
+        overview = server.client.get_overview()
+        lines = overview.attention + overview.not_seen
+    else:
+        lines = server.look_up() if call == "lookup" else server.client.get_all_storage().notes
+    assert WARNING in lines
+    (gap,) = (line for line in lines if "disk health" in line)
+    assert "passed-through disks" not in gap
 
 
 def test_a_warning_stays_after_the_full_list_has_failed(monkeypatch):
