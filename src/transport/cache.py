@@ -7,7 +7,7 @@ out, a failed SMART query (with its disk list) and a guest agent that is not run
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from threading import Lock
 from typing import Any, NamedTuple
 
@@ -67,6 +67,7 @@ class _Entry:
     request: Request
     monotonic_start: float
     wall_clock_start: float
+    previous: "_Entry | None"  # the last answered entry that this one has replaced
     duration: float = 0.0  # seconds that the request took; 0 until it has finished
 
     def record_duration(self, _: Future[Any]) -> None:
@@ -80,6 +81,13 @@ class _Entry:
         is therefore measured with both clocks, and the larger value is used.
         """
         return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
+
+    @property
+    def last_answered(self) -> "_Entry | None":
+        """This entry if it has a response, otherwise the previous one. Entries form no chain."""
+        if is_answered(self.request.response):
+            return replace(self, previous=None)
+        return self.previous
 
     @property
     def problem_response(self) -> Any:
@@ -139,17 +147,22 @@ class ResponseCache:
             if cached and is_fresh and (is_answered(cached.request.response) or cached.url == url):
                 return cached.request._replace(cache_age=cached.age)
             request = Request(send(), cached.problem_response if cached else None)
-            entry = _Entry(endpoint, url, request, time.monotonic(), time.time())
+            previous = cached.last_answered if cached else None
+            entry = _Entry(endpoint, url, request, time.monotonic(), time.time(), previous)
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)
         return request
 
     def get_response(self, endpoint: Endpoint[Any]) -> Any:
-        """Return the endpoint's unexpired response, even if it shows a problem, or else None."""
+        """Return the endpoint's last response, or None if it has expired.
+
+        This includes a response that shows a problem, or whose renewal is pending or has failed.
+        """
         with self._lock:
             cached = self._entries.get(endpoint.key)
-        if cached and is_answered(cached.request.response) and cached.age < endpoint.cache_ttl:
-            return cached.request.response.result()
+        answered = cached.last_answered if cached else None
+        if answered and answered.age < endpoint.cache_ttl:
+            return answered.request.response.result()
         return None
 
     def invalidate(self, endpoint: Endpoint[Any]) -> None:

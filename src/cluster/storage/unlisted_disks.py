@@ -12,8 +12,8 @@ one. That has these limits:
   network has not been verified.
 - Only a list with details judges a VM whose first passed-through disk is still a pending change.
 
-The gate lets a confirmation pass a pending list with SMART. If LVM has just begun to hang, one call
-can therefore use both of the gate's attempts.
+The gate lets a confirmation pass an unanswered list with SMART. If zpool has just begun to hang,
+one call can therefore use both of the gate's attempts.
 """
 
 import re
@@ -27,6 +27,7 @@ from ..disks.disks import (
     CACHED_DISK_LIST,
     LIVE_DISK_LIST,
     PASSED_THROUGH_GAP_LABEL,
+    VOLUME_GROUPS,
     DiskRow,
     has_device_path,
 )
@@ -74,6 +75,12 @@ def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> lis
     return [disk for worker in workers for disk in worker.result()]
 
 
+def get_cached_disk_lists(reader: ClusterReader, node: str) -> list[list[DiskRow]]:
+    """Return a node's last lists of disks, with and without SMART. This sends no request."""
+    responses = (reader.get_cached_response(e, node) for e in (CACHED_DISK_LIST, LIVE_DISK_LIST))
+    return [rows for rows in responses if rows is not None]
+
+
 def _fetch_unlisted_on_node(
     reader: ClusterReader, node: str, needed: list[NeededDisk]
 ) -> list[NeededDisk]:
@@ -83,8 +90,7 @@ def _fetch_unlisted_on_node(
         if rows and reader.get_cache_age(CACHED_DISK_LIST, node) is None:
             return _select_unlisted(needed, rows)
     if _needs_live_list(reader, node, needed, reads_full_list):
-        prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
-        return _select_unlisted(needed, reader.fetch_list(LIVE_DISK_LIST, node))
+        return _select_unlisted(needed, _fetch_live_list(reader, node))
     if reads_full_list:  # record a gap if that list is late or has failed
         reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
     return []
@@ -94,11 +100,18 @@ def _needs_live_list(
     reader: ClusterReader, node: str, needed: list[NeededDisk], reads_full_list: bool
 ) -> bool:
     """A cached list that lacks a disk only raises the suspicion, because the disk may be newer."""
-    responses = (reader.get_cached_response(e, node) for e in (CACHED_DISK_LIST, LIVE_DISK_LIST))
-    cached_lists = [rows for rows in responses if rows is not None]
-    if cached_lists:
+    if cached_lists := get_cached_disk_lists(reader, node):
         return any(_select_unlisted(needed, rows) for rows in cached_lists)
     return not reads_full_list  # if the full list is late or has failed, a second could hang too
+
+
+def _fetch_live_list(reader: ClusterReader, node: str) -> list[DiskRow]:
+    if reader.has_requested(CACHED_DISK_LIST, node) and reader.peek(CACHED_DISK_LIST, node) is None:
+        # The full list may be hanging in LVM. If so, this query hangs too, and the gate holds back
+        # the live list. Two lost lists would make it withhold the ZFS pools until a restart.
+        reader.peek(VOLUME_GROUPS, node)
+    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+    return reader.fetch_list(LIVE_DISK_LIST, node)
 
 
 def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:

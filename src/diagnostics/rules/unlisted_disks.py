@@ -2,8 +2,13 @@
 
 from collections.abc import Iterator
 
-from ...cluster.disks.disks import LIVE_DISK_LIST, PASSED_THROUGH_GAP_LABEL
-from ...cluster.storage.unlisted_disks import NeededDisk, fetch_needed_disks, fetch_unlisted_disks
+from ...cluster.disks.disks import PASSED_THROUGH_GAP_LABEL
+from ...cluster.storage.unlisted_disks import (
+    NeededDisk,
+    fetch_needed_disks,
+    fetch_unlisted_disks,
+    get_cached_disk_lists,
+)
 from ...text.formatting import group_by, inflect, join_truncated
 from .base import Finding, Rule, RuleContext, Severity, Topic
 from .disks import fetch_disk_rows
@@ -13,7 +18,7 @@ def check_passed_through_disks(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     # The rule on the disks' health reads the same lists, and records a gap if they fail.
     rows = fetch_disk_rows(context) if context.may_wake_disks else []
-    cached_lists = (reader.get_cached_response(LIVE_DISK_LIST, node) for node in context.online)
+    cached_lists = (get_cached_disk_lists(reader, node) for node in context.online)
     if context.is_cluster_wide and not (rows or any(cached_lists)):
         return  # the search would only add requests for nodes that may be hanging
     needed = fetch_needed_disks(reader, context.fetch_machines_to_search_for_disks())

@@ -334,10 +334,12 @@ def test_a_short_list_without_arguments_uses_the_cached_list(monkeypatch, second
     assert server.disk_queries == queries
 
 
+SLOW_LISTS = [delay_response(f"/nodes/pve{number}/disks/list", 20) for number in (1, 2, 3)]
+
+
 @pytest.mark.parametrize("call", ["lookup", "overview", "storage"])
 def test_a_warning_stays_while_the_full_list_is_slow(monkeypatch, call):
-    delays = (delay_response(f"/nodes/pve{number}/disks/list", 20) for number in (1, 2, 3))
-    state = *LOST_DISK, keep_only_vm_100, *delays
+    state = *LOST_DISK, keep_only_vm_100, *SLOW_LISTS
     server = LongRunningServer(monkeypatch, *state)
     assert WARNING in server.client.get_all_machines().notes
     server.change(*state)
@@ -351,13 +353,37 @@ def test_a_warning_stays_while_the_full_list_is_slow(monkeypatch, call):
     assert "passed-through disks" not in gap
 
 
+def test_a_warning_stays_while_the_list_that_gave_it_is_renewed(monkeypatch):
+    server = LongRunningServer(monkeypatch, *LOST_DISK)
+    assert WARNING in server.client.get_all_storage().notes
+    server.change(*LOST_DISK, *SLOW_LISTS, seconds=601)
+    assert WARNING in server.client.get_all_storage().notes
+    server.change(*LOST_DISK, *SLOW_LISTS, *set_disks(SYSTEM_DISK, NAS_DISK), seconds=1)
+    assert WARNING not in server.look_up()
+
+
+def test_one_call_during_a_hang_of_lvm_does_not_end_the_checks(monkeypatch):
+    state = *LOST_DISK, keep_only_vm_100
+    hang = []
+    for path in DISKS, LIVE_DISKS, "/nodes/pve1/disks/lvm", "/nodes/pve1/disks/lvmthin":
+        hang += set_response(path, None, 596, "Connection timed out"), delay_response(path, 30)
+    server = LongRunningServer(monkeypatch, *state)
+    server.client.get_all_machines()
+    server.change(*state, *hang, seconds=120)
+    server.client.get_overview()
+    server.change(*state, *hang, seconds=60)
+    server.change(*state, seconds=900)
+    notes = server.client.get_all_storage().notes
+    assert WARNING in notes
+    assert "Not checked" not in " ".join(notes)
+
+
 def test_a_warning_stays_after_the_full_list_has_failed(monkeypatch):
     state = *LOST_DISK, keep_only_vm_100
     server = LongRunningServer(monkeypatch, *state, *set_disks(SYSTEM_DISK, NAS_DISK))
     server.client.get_all_machines()
     server.change(*state)
-    server.client.get_all_storage()
-    assert WARNING in server.client.get_all_machines().notes
+    assert WARNING in server.client.get_all_storage().notes
     server.change(*state, set_response(DISKS, None, 500), seconds=601)
     assert "Not checked: disk health" in " ".join(server.client.get_all_storage().notes)
     assert WARNING in server.client.get_all_machines().notes
