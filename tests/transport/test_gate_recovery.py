@@ -1,6 +1,7 @@
 """Test both sides of the gate: a healthy node is read again, and a hang leaves a worker free."""
 
 import os
+import re
 import socket
 import struct
 from concurrent.futures import ThreadPoolExecutor
@@ -34,6 +35,9 @@ HARMLESS_FAULTS = {
     "dropped link": (OVERLOAD, DROPPED),
     "silent link": (OVERLOAD, SILENCE),
 }
+AGE_OF_CACHED_DISKS = re.compile(
+    r"Disks: the list from pve is \d min old, and a new one is available in \d min\."
+)
 with_and_without_lvm = pytest.mark.parametrize("has_lvm", [True, False], ids=["LVM", "only ZFS"])
 
 
@@ -50,7 +54,8 @@ def call_daily(host, client, days):
 
 def assert_like_new(client):
     old, new = client.get_all_storage(), new_client().get_all_storage()
-    assert (old.notes, old.storages, old.disks) == (new.notes, new.storages, new.disks)
+    notes = [note for note in old.notes if not AGE_OF_CACHED_DISKS.fullmatch(note)]
+    assert (notes, old.storages, old.disks) == (new.notes, new.storages, new.disks)
     assert old.disks
 
 

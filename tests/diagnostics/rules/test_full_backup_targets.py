@@ -501,7 +501,12 @@ def test_the_search_stops_at_the_last_result_and_skips_a_new_guest(run):
 def test_without_a_failure_each_online_node_gets_one_request(monkeypatch):
     _, replay = run_scenario(healthy_scenario("", "list_storage", PVE3_OFFLINE), monkeypatch)
     paths = [path for path in replay.source_by_path if "tasks" in path or "backup" in path]
-    assert [path.partition("?")[0] for path in paths] == ["/nodes/pve1/tasks", "/nodes/pve2/tasks"]
+    assert [path.partition("?")[0] for path in paths] == [
+        "/nodes/pve1/tasks",
+        "/nodes/pve2/tasks",
+        "/cluster/backup",  # this and the next request find passed-through disks
+        "/cluster/backup/backup-nightly/included_volumes",
+    ]
 
 
 @pytest.mark.parametrize("is_shared", [True, False])
