@@ -7,7 +7,7 @@ out, a failed SMART query (with its disk list) and a guest agent that is not run
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from threading import Lock
 from typing import Any, NamedTuple
 
@@ -84,10 +84,8 @@ class _Entry:
 
     @property
     def last_answered(self) -> "_Entry | None":
-        """This entry if it has a response, otherwise the previous one. Entries form no chain."""
-        if is_answered(self.request.response):
-            return replace(self, previous=None)
-        return self.previous
+        """This entry if it has a response, otherwise the previous one."""
+        return self if is_answered(self.request.response) else self.previous
 
     @property
     def problem_response(self) -> Any:
@@ -148,6 +146,8 @@ class ResponseCache:
                 return cached.request._replace(cache_age=cached.age)
             request = Request(send(), cached.problem_response if cached else None)
             previous = cached.last_answered if cached else None
+            if previous:
+                previous.previous = None  # or all earlier responses would stay in memory
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time(), previous)
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)

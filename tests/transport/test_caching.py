@@ -1,6 +1,7 @@
 """Test that tool calls share cached responses but do not report outdated problems."""
 
 import asyncio
+import gc
 import weakref
 from concurrent.futures import Future, wait
 from dataclasses import replace
@@ -143,6 +144,34 @@ def test_a_timeout_in_one_tool_call_does_not_cancel_a_shared_request(
     assert first.fetch_error(VERSION)
     nodes_response_gate.set()
     assert second.fetch_dict(VERSION)["version"] == "9.1.2"
+
+
+RENEWED_VERSION = replace(VERSION, max_age=0)
+
+
+def test_the_last_response_outlasts_failed_renewals_but_not_its_lifetime(monkeypatch):
+    clock, cache = Clock(0), ResponseCache()
+    monkeypatch.setattr("src.transport.cache.time", clock)
+    cache.get_or_send_request(RENEWED_VERSION, "", Future).response.set_result("first")
+    clock.sleep(VERSION.cache_ttl - 1)
+    for _ in range(2):
+        renewal = cache.get_or_send_request(RENEWED_VERSION, "", Future).response
+        assert cache.get_response(VERSION) == "first"
+        renewal.set_exception(ProxmoxError("failed"))
+        assert cache.get_response(VERSION) == "first"
+    clock.sleep(2)
+    assert cache.get_response(VERSION) is None
+
+
+def test_renewals_keep_only_one_earlier_response():
+    cache, responses = ResponseCache(), []
+    for number in range(3):
+        response = cache.get_or_send_request(RENEWED_VERSION, "", Future).response
+        response.set_result(number)
+        responses.append(weakref.ref(response))
+    gc.collect()
+    assert cache.get_response(VERSION) == 2
+    assert responses[0]() is None
 
 
 def test_a_response_is_released_once_its_lifetime_has_passed(monkeypatch: Patch) -> None:
