@@ -263,6 +263,7 @@ def test_a_cached_list_is_confirmed_and_the_warning_ends_with_the_repair(monkeyp
     server.change(*LOST_DISK)
     assert WARNING in server.look_up()
     assert server.disk_queries == [LIVE_DISKS]
+    assert not any(url.endswith("/disks/lvm") for url in server.urls)
     server.change(*LOST_DISK, *set_disks(SYSTEM_DISK, NAS_DISK))
     assert WARNING not in server.look_up()
     assert server.disk_queries == [LIVE_DISKS]
@@ -417,6 +418,13 @@ def test_only_a_device_in_a_backup_job_makes_a_cluster_wide_list_read_a_configur
     ask(pass_through(), *disks, list_in_backup_job("qemu/100", volume), tool=tool)
     added = {url.partition("/api2/json")[2] for url in set(urls) - usual if "/qemu/" in url}
     assert added == ({f"{VM}/config?current=1", f"{VM}/pending"} if "/dev" in volume else set())
+
+
+def test_list_storage_does_not_search_for_disks_if_no_node_has_listed_any(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    ask(*LOST_DISK, *SLOW_LISTS, tool="list_storage")
+    assert any(url.endswith(DISKS) for url in urls)
+    assert not any("included_volumes" in url or f"{VM}/pending" in url for url in urls)
 
 
 def test_a_reboot_is_sent_without_reading_the_disks(monkeypatch):
