@@ -160,7 +160,7 @@ class ResponseCache:
         """
         with self._lock:
             cached = self._entries.get(endpoint.key)
-        answered = cached.last_answered if cached else None
+            answered = cached.last_answered if cached else None
         if answered and answered.age < endpoint.cache_ttl:
             return answered.request.response.result()
         return None
