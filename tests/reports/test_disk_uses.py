@@ -345,7 +345,17 @@ def test_only_the_configuration_proves_that_a_guest_has_the_disk(read_use_with_v
         assert read_use_with_vm(NAS_LINK, config) == BLANK_NAS_DISK
 
 
-def test_a_guest_in_no_enabled_job_is_not_named(read_use_with_vm):
+@pytest.mark.parametrize("status", ["running", "stopped"])
+def test_a_vm_in_no_job_is_named(read_use_with_vm, status):
+    state = (
+        set_response("/cluster/backup", []),
+        set_machine("qemu/100", status=status),
+        set_response("/nodes/pve1/qemu/100/config", {"scsi1": NAS_LINK}),
+    )
+    assert read_use_with_vm(NAS_LINK, *state) == OF_VM
+
+
+def test_the_volumes_of_a_disabled_job_do_not_count(read_use_with_vm):
     assert read_use_with_vm(NAS_LINK, enabled=0) == BLANK_NAS_DISK
 
 

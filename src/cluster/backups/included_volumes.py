@@ -76,6 +76,22 @@ def fetch_ids_with_device_paths(reader: ClusterReader) -> set[int | None]:
     return vm_ids
 
 
+def fetch_machines_outside_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Machine]:
+    """Return the machines that no enabled job includes. Jobs that cannot be read include nothing.
+
+    A machine that has just joined a job stays outside until the job's cached volumes list it.
+    """
+    included_ids = set()
+    for job in fetch_enabled_jobs(reader):
+        vm_ids = {machine.vm_id for machine in machines if job_includes_machine(job, machine)}
+        endpoint = build_included_volumes_endpoint(job["id"])
+        guests = parse_rows(reader.fetch_dict(endpoint).get("children"))
+        if guests and reader.get_cache_age(endpoint) is not None:
+            vm_ids &= {parse_int(guest.get("id")) for guest in guests}
+        included_ids |= vm_ids
+    return [machine for machine in machines if machine.vm_id not in included_ids]
+
+
 def is_missing_pool(error: ProxmoxError) -> bool:
     """Whether the request for a job's volumes failed because the job's pool has been deleted."""
     return "does not exist" in error.detail

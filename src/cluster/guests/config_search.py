@@ -18,6 +18,14 @@ MAX_SECONDS_FOR_ROUNDS = 2.0  # no further round begins after this time
 GuestConfigs = list[tuple[Machine, GuestConfig]]
 
 
+def select_guests_within_limit(guests: list[Machine]) -> list[Machine]:
+    """Return all guests if one search can read them, or else the running ones, or else none."""
+    if len(guests) <= MAX_CONFIG_LOOKUPS:
+        return guests
+    running = [guest for guest in guests if guest.runs]
+    return running if len(running) <= MAX_CONFIG_LOOKUPS else []
+
+
 def fetch_first_configs(reader: ClusterReader, guests: list[Machine]) -> GuestConfigs:
     """Fetch the configurations of the first MAX_CONFIG_LOOKUPS guests concurrently."""
     return fetch_machines_with_configs(reader, guests[:MAX_CONFIG_LOOKUPS])

@@ -55,7 +55,7 @@ class NeededDisk(NamedTuple):
 
 def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[NeededDisk]:
     """Return the disks of the running VMs' next starts, if Proxmox lists their kind of path."""
-    vms = [m for m in machines if m.type == "qemu" and m.runs and not m.runs_only_for_backup]
+    vms = [m for m in machines if m.type == "qemu" and m.runs and not _is_started_by_backup(m)]
     needed = []
     for vm, config in fetch_machines_with_configs(reader, vms):
         endpoint = build_pending_changes_endpoint(vm)
@@ -79,6 +79,14 @@ def get_cached_disk_lists(reader: ClusterReader, node: str) -> list[list[DiskRow
     """Return a node's last lists of disks, with and without SMART. This sends no request."""
     responses = (reader.get_cached_response(e, node) for e in (CACHED_DISK_LIST, LIVE_DISK_LIST))
     return [rows for rows in responses if rows is not None]
+
+
+def _is_started_by_backup(vm: Machine) -> bool:
+    """Like `Machine.runs_only_for_backup`, but without the tasks, which list_storage lacks.
+
+    A backup in stop mode passes through the same state, but only after a start with all disks.
+    """
+    return vm.status == "prelaunch" and vm.lock == "backup"
 
 
 def _fetch_unlisted_on_node(

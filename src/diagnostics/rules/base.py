@@ -8,13 +8,17 @@ from threading import Lock
 from typing import Any, NamedTuple
 
 from ...cluster.backups.guest_names import fetch_machines_with_names
-from ...cluster.backups.included_volumes import fetch_ids_with_device_paths
+from ...cluster.backups.included_volumes import (
+    fetch_ids_with_device_paths,
+    fetch_machines_outside_jobs,
+)
 from ...cluster.disks.disks import ZFS_POOLS
 from ...cluster.guests.bind_mounts import (
     fetch_mounted_storages,
     fetch_needed_storages,
 )
 from ...cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ...cluster.guests.config_search import select_guests_within_limit
 from ...cluster.guests.consistent_state import fetch_machines_and_history
 from ...cluster.guests.machines import fetch_machines
 from ...cluster.nodes.nodes import fetch_nodes
@@ -26,6 +30,7 @@ from ...cluster.storage.storages import (
     StorageEndpoint,
     fetch_node_storages,
 )
+from ...cluster.storage.unlisted_disks import get_cached_disk_lists
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
 from ...text.formatting import format_repeat_count
@@ -157,11 +162,7 @@ class RuleContext:
         reader = self.reader
         with self._lock:
             if self._snapshot is None:
-                # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
-                silent = set(self.online) - reader.reporting
-                # The overview requests the other nodes' guest lists in any case.
-                listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
-                machines = fetch_machines_with_names(reader, fetch_machines(reader, silent, listed))
+                machines = fetch_machines_with_names(reader, self._fetch_machines_without_tasks())
                 nodes = () if self._horizon is None else self.node_names
                 ids = {machine.vm_id for machine in machines}
                 self._snapshot = fetch_machines_and_history(
@@ -169,17 +170,42 @@ class RuleContext:
                 )
             return self._snapshot
 
+    def _fetch_machines_without_tasks(self) -> list[Machine]:
+        reader = self.reader
+        # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
+        silent = set(self.online) - reader.reporting
+        # The overview requests the other nodes' guest lists in any case.
+        listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
+        return fetch_machines(reader, silent, listed)
+
     def fetch_machines_to_search_for_disks(self) -> list[Machine]:
         """Return the machines whose configurations may be read to find passed-through disks.
 
-        A whole cluster has too many, so only those count for which a backup job shows a device.
+        A whole cluster has too many. Its backup jobs show which of their guests have a device, and
+        the VMs outside the jobs are searched if they are few. Wait for the lists of disks first.
         """
         if self.selected_machines is not None:
             return [machine for machine in self.selected_machines if machine.live]
-        if not (vm_ids := fetch_ids_with_device_paths(self.reader)):
+        reader = self.reader
+        online = self.online
+        ids_with_devices = fetch_ids_with_device_paths(reader)
+        # A node without a list of disks may be down.
+        nodes_with_disks = {node for node in online if any(get_cached_disk_lists(reader, node))}
+        if not (ids_with_devices or nodes_with_disks):
             return []
-        machines = self.fetch_all_machines()
-        return [m for m in machines if m.vm_id in vm_ids and m.node in self.online]
+        if self.is_storage_list:  # it must not wait for the tasks
+            machines = self._fetch_machines_without_tasks()
+        else:
+            machines = self.fetch_all_machines()
+        with_devices = [m for m in machines if m.vm_id in ids_with_devices and m.node in online]
+        other_vms = [
+            machine
+            for machine in machines
+            if machine.type == "qemu" and not machine.template
+            if machine.node in nodes_with_disks and machine.vm_id not in ids_with_devices
+        ]
+        outside_jobs = fetch_machines_outside_jobs(reader, other_vms)
+        return with_devices + select_guests_within_limit(outside_jobs)
 
     def fetch_machines_by_id(self) -> MachinesById:
         return {machine.vm_id: machine for machine in self.fetch_machines()}

@@ -5,7 +5,7 @@ import pytest
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.disks import build_ssd_row, list_in_backup_job, set_disk_list
 from tests.support.faults import delay_response
-from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.replay import load_recording, record_requests
 from tests.support.scenarios import healthy_recording, power_scenario
@@ -38,11 +38,19 @@ def set_disks(*rows):
     return set_disk_list(*rows), set_response(LIVE_DISKS, list(rows))
 
 
+def change_job(**options):
+    """Change the healthy cluster's backup job, which includes all guests."""
+    return set_row("/cluster/backup", "id", "backup-nightly", **options)
+
+
 def list_warnings(answer):
     return [line for line in list_section(answer, "Problems") if "does not list" in line]
 
 
 LOST_DISK = pass_through(), list_in_backup_job("qemu/100", "/dev/sdb"), *set_disks(SYSTEM_DISK)
+LOST_OUTSIDE_JOBS = pass_through(), change_job(exclude="100"), *set_disks(SYSTEM_DISK)
+JOB_VOLUMES = "/cluster/backup/backup-nightly/included_volumes"
+in_cluster_wide_lists = pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
 
 
 @pytest.mark.parametrize(
@@ -149,6 +157,12 @@ def test_a_device_that_proxmox_may_not_list_is_not_judged(ask, drive):
 def test_a_stopped_vm_is_not_judged(ask):
     config = set_response(f"{VM}/config", {"scsi1": "/dev/sdb"})
     assert not list_warnings(ask(*LOST_DISK, config, set_machine("qemu/100", status="stopped")))
+
+
+@in_cluster_wide_lists
+def test_a_stopped_vm_in_a_manual_backup_is_not_judged(ask, tool):
+    backup = set_machine("qemu/100", status="prelaunch", lock="backup")
+    assert not list_warnings(ask(*LOST_OUTSIDE_JOBS, backup, tool=tool))
 
 
 def test_a_vm_that_runs_only_for_its_backup_is_not_judged(monkeypatch):
@@ -406,9 +420,9 @@ def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(ask):
     assert healthy.startswith("Rebooting pve1 restarts")
 
 
-@pytest.mark.parametrize("tool", ["list_infrastructure", "list_storage"])
+@in_cluster_wide_lists
 @pytest.mark.parametrize("volume", ["/dev/sdb", "/srv/films", "local:100/vm-100-disk-0.qcow2"])
-def test_only_a_device_in_a_backup_job_makes_a_cluster_wide_list_read_a_configuration(
+def test_the_configuration_of_a_vm_in_a_job_is_read_only_if_the_job_shows_a_device(
     ask, monkeypatch, tool, volume
 ):
     urls = record_requests(monkeypatch)
@@ -418,6 +432,105 @@ def test_only_a_device_in_a_backup_job_makes_a_cluster_wide_list_read_a_configur
     ask(pass_through(), *disks, list_in_backup_job("qemu/100", volume), tool=tool)
     added = {url.partition("/api2/json")[2] for url in set(urls) - usual if "/qemu/" in url}
     assert added == ({f"{VM}/config?current=1", f"{VM}/pending"} if "/dev" in volume else set())
+
+
+@in_cluster_wide_lists
+def test_a_vm_whose_disks_are_all_excluded_from_its_job_is_judged(ask, tool):
+    volume = {"id": "100:scsi1", "name": "/dev/sdb", "included": 0}
+    volumes = {"children": [{"id": 100, "type": "qemu", "name": "web", "children": [volume]}]}
+    state = pass_through("/dev/sdb,backup=0"), set_response(JOB_VOLUMES, volumes)
+    assert list_warnings(ask(*state, *set_disks(SYSTEM_DISK), tool=tool)) == [WARNING]
+
+
+@in_cluster_wide_lists
+def test_two_vms_on_one_node_each_have_their_own_warning(ask, tool):
+    other_vm = (
+        set_response("/nodes/pve1/qemu/112/config?current=1", {"sata2": "/dev/sdc"}),
+        list_in_backup_job("qemu/112", "/dev/sdc"),
+    )
+    first, second = list_warnings(ask(*LOST_DISK, *other_vm, tool=tool))
+    assert first == WARNING
+    assert "a disk that is passed through to VM 112" in second
+    assert ": /dev/sdc (sata2)." in second
+
+
+@in_cluster_wide_lists
+@pytest.mark.parametrize(("reason", "is_gap"), [("pool 'lab' does not exist", False), ("", True)])
+def test_a_job_whose_pool_was_deleted_is_no_gap(ask, tool, reason, is_gap):
+    job = change_job(all=0, pool="lab"), set_response(JOB_VOLUMES, None, 500, reason)
+    answer = ask(*LOST_DISK, *job, tool=tool)
+    assert list_warnings(answer) == [WARNING]
+    assert ("passed-through disks" in " ".join(list_section(answer, "Not checked"))) is is_gap
+
+
+@in_cluster_wide_lists
+@pytest.mark.parametrize(
+    "jobs",
+    [
+        change_job(exclude="100"),
+        change_job(enabled=0),
+        change_job(node="pve2"),
+        set_response("/cluster/backup", []),
+        set_response("/cluster/backup", None, 500),
+    ],
+    ids=["excluded", "disabled", "other node", "no job", "unread"],
+)
+def test_a_vm_that_no_enabled_job_includes_is_judged(ask, monkeypatch, tool, jobs):
+    urls = record_requests(monkeypatch)
+    answer = ask(pass_through(), jobs, *set_disks(SYSTEM_DISK), tool=tool)
+    assert list_warnings(answer) == [WARNING]
+    assert sum(DISKS in url for url in urls) == 1
+
+
+def test_a_warning_stays_when_the_vm_is_added_to_a_job(monkeypatch):
+    others = set_response(JOB_VOLUMES, {"children": [{"id": 112, "type": "qemu"}]})
+    server = LongRunningServer(monkeypatch, *LOST_OUTSIDE_JOBS, others)
+    assert WARNING in server.client.get_all_storage().notes
+    server.change(*LOST_OUTSIDE_JOBS, change_job(exclude=""))
+    assert WARNING in server.client.get_all_storage().notes
+    assert WARNING in server.client.get_overview().attention
+    assert not any("included_volumes" in url for url in server.urls)
+
+
+def add_vms_outside_jobs(running, stopped):
+    """Add VMs from ID 1000 on to pve1. Apart from VM 100, only they are in no backup job."""
+    statuses = dict(enumerate(["running"] * running + ["stopped"] * stopped, 1000))
+    overrides = [change_job(exclude=",".join(map(str, [100, *statuses])))]
+    for vm_id, status in statuses.items():
+        row = {"vmid": vm_id, "name": f"vm{vm_id}", "status": status}
+        overrides.append(set_resource(f"qemu/{vm_id}", type="qemu", node="pve1", **row))
+        overrides.append(set_row("/nodes/pve1/qemu", "vmid", vm_id, **row))
+    return overrides
+
+
+def list_read_configs(urls):
+    return {int(url.split("/")[-2]) for url in urls if url.partition("?")[0].endswith("/config")}
+
+
+@pytest.mark.parametrize(
+    ("running", "stopped", "read_count"), [(9, 20, 30), (9, 21, 10), (29, 5, 30), (30, 0, 0)]
+)
+def test_at_most_30_vms_outside_jobs_are_read(ask, monkeypatch, running, stopped, read_count):
+    urls = record_requests(monkeypatch)
+    answer = ask(*LOST_OUTSIDE_JOBS, *add_vms_outside_jobs(running, stopped), tool="list_storage")
+    assert len(list_read_configs(urls)) == read_count
+    assert list_warnings(answer) == [WARNING] * bool(read_count)
+    assert not list_section(answer, "Not checked")
+
+
+def test_only_the_vms_of_nodes_with_a_list_of_disks_are_searched(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    failed_list = set_response("/nodes/pve2/disks/list", None, 500)
+    ask(*LOST_OUTSIDE_JOBS, change_job(enabled=0), failed_list, tool="list_storage")
+    # pve1 also has template 900 and containers.
+    assert list_read_configs(urls) == {*range(100, 109), 112}
+
+
+@pytest.mark.parametrize("state", [LOST_OUTSIDE_JOBS, LOST_DISK])
+def test_list_storage_does_not_request_the_tasks_for_the_search(ask, monkeypatch, state):
+    urls = record_requests(monkeypatch)
+    assert list_warnings(ask(*state, tool="list_storage")) == [WARNING]
+    assert not any("/cluster/tasks" in url for url in urls)
 
 
 def test_list_storage_does_not_search_for_disks_if_no_node_has_listed_any(ask, monkeypatch):
