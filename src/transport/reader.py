@@ -156,7 +156,7 @@ class ClusterReader:
         # Proxmox runs smartctl on each disk in turn, which often takes longer than a short wait.
         has_failed = request.response.done() and not is_answered(request.response)
         is_being_read = endpoint.cost is Cost.WAKES_DISKS and not has_failed
-        if is_being_read and timeout <= DETAIL_TIMEOUT and endpoint.gap_label is not NO_GAP:
+        if is_being_read and timeout < LIST_TIMEOUT and endpoint.gap_label is not NO_GAP:
             self.gaps.add(endpoint.gap_label, STILL_BEING_READ, node)
         else:
             self._record_gap(endpoint, result, node)

@@ -4,7 +4,7 @@ Sleeping disks keep the list busy for a long time. If the storage list is slow t
 use up the node's limit of requests, and the pools' errors would stay unread.
 """
 
-from collections.abc import Collection
+from collections.abc import Mapping
 
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
@@ -13,7 +13,7 @@ from .thin_pools import THIN_POOLS
 
 
 def prefetch_disk_lists(
-    reader: ClusterReader, endpoint: Endpoint[list[DiskRow]], nodes: Collection[str]
+    reader: ClusterReader, endpoints_by_node: Mapping[str, Endpoint[list[DiskRow]]]
 ) -> None:
     """Start each node's list once its pools have been read. Return when all have been started."""
 
@@ -21,8 +21,8 @@ def prefetch_disk_lists(
         if reader.peek(ZFS_POOLS, node, ZFS_POOLS.timeout):
             fetch_zfs_pools(reader, [node])
         reader.peek(THIN_POOLS, node, THIN_POOLS.timeout)
-        reader.prefetch(endpoint, nodes=[node])
+        reader.prefetch(endpoints_by_node[node], nodes=[node])
 
-    workers = [reader.api.submit(prefetch, node) for node in nodes]
+    workers = [reader.api.submit(prefetch, node) for node in endpoints_by_node]
     for worker in workers:
         worker.result()

@@ -118,7 +118,7 @@ def _fetch_live_list(reader: ClusterReader, node: str) -> list[DiskRow]:
         # The full list may be hanging in LVM. If so, this query hangs too, and the gate holds back
         # the live list. Two lost lists would make it withhold the ZFS pools until a restart.
         reader.peek(VOLUME_GROUPS, node)
-    prefetch_disk_lists(reader, LIVE_DISK_LIST, [node])
+    prefetch_disk_lists(reader, {node: LIVE_DISK_LIST})
     return reader.fetch_list(LIVE_DISK_LIST, node)
 
 

@@ -6,7 +6,7 @@ Software RAID is listed as not checked only if Proxmox calls a disk `linux_raid_
 boot partition can prevent.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from ...cluster.ceph.storages import fetch_ceph_storages
@@ -28,7 +28,7 @@ from ...cluster.disks.disks import (
     probe_all_pool_disks_known,
 )
 from ...cluster.disks.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
-from ...cluster.guests.config import fetch_machines_with_configs
+from ...cluster.guests.config import Device, GuestConfig, fetch_machines_with_configs
 from ...cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users, list_disk_devices
 from ...cluster.storage.boot_disks import (
     BOOT_PARTITIONS,
@@ -54,8 +54,10 @@ from ..explanations.boot_disks import advise_on_boot_disk
 from ..explanations.disk_uses import describe_ceph_role
 from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, Trait, identify_pool
 
-# A question about a machine does not wait for sleeping disks.
+# A question about a machine does not wait for sleeping disks, unless it has passed-through disks:
+# only the list shows whether it would start again.
 AWAKE_DISK_LIST = replace(CACHED_DISK_LIST, timeout=1.0)
+AWAITED_DISK_LIST = replace(CACHED_DISK_LIST, timeout=8.0)
 SMART_TIMEOUT = 1.0  # later results serve the next call
 OSD_GUIDE_SECTION = cite_guide("Replace OSDs")
 OSD_REPLACEMENT_ADVICE = (
@@ -303,9 +305,13 @@ def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     if (used := context.fetch_used_storages()) is not None:
         shared = fetch_shared_storage_names(reader) - {s for _, s in fetch_ceph_storages(reader)}
         storage_nodes = {node for node, storage in used if storage not in shared}
-        nodes = sorted(storage_nodes | _fetch_nodes_with_passed_through_disks(context))
+        nodes = sorted(storage_nodes | _fetch_nodes_with(context, list_disk_devices))
         endpoint = AWAKE_DISK_LIST
-    prefetch_disk_lists(reader, endpoint, nodes)
+    awaited = set()
+    if context.has_details:
+        awaited = _fetch_nodes_with(context, lambda config: config.passed_through_disks)
+    # The first request for a path sets its timeout.
+    prefetch_disk_lists(reader, {n: AWAITED_DISK_LIST if n in awaited else endpoint for n in nodes})
     rows = list(reader.fetch_node_rows(endpoint, nodes))
     # A cached failure is meant for a disk that hangs, and must not outlast a node's outage.
     failed = {node for node in nodes if reader.fetch_error(endpoint, node)}
@@ -314,10 +320,13 @@ def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     return rows
 
 
-def _fetch_nodes_with_passed_through_disks(context: RuleContext) -> set[str]:
+def _fetch_nodes_with(
+    context: RuleContext, list_devices: Callable[[GuestConfig], list[Device]]
+) -> set[str]:
+    """Name the nodes on which an examined machine has such devices."""
     live = [machine for machine in context.fetch_machines() if machine.live]
     configs = fetch_machines_with_configs(context.reader, live)
-    return {machine.node for machine, config in configs if list_disk_devices(config)}
+    return {machine.node for machine, config in configs if list_devices(config)}
 
 
 def _record_software_raid(reader: ClusterReader, rows: list[tuple[str, DiskRow]]) -> None:

@@ -231,6 +231,38 @@ def test_a_failed_list_is_a_gap_and_is_not_repeated(ask, monkeypatch, fault):
     assert not any("skipsmart" in url for url in urls)
 
 
+@pytest.mark.parametrize(
+    "arguments", [{"name": "100"}, {"details": True}, {"node": "pve1", "details": True}]
+)
+@pytest.mark.parametrize("drive", ["/dev/sdb", f"{BY_ID}ata-Example_NAS1,shared=1"])
+def test_a_list_with_details_waits_for_the_disks(ask, monkeypatch, arguments, drive):
+    urls = record_requests(monkeypatch)
+    state = *LOST_DISK, pass_through(drive, scsi0="local:disk"), delay_response(DISKS, 7)
+    answer = ask(*state, tool="list_machines", **arguments)
+    assert len(list_warnings(answer)) == 1
+    assert not list_section(answer, "Not checked")
+    assert sum(DISKS in url for url in urls) == 1
+
+
+@pytest.mark.parametrize(
+    ("arguments", "slow_node", "seconds"),
+    [
+        ({"name": "100"}, "pve1", 8),
+        ({"name": "112"}, "pve1", 1),
+        ({"details": True}, "pve2", 1),
+        ({"node": "pve1"}, "pve1", 3),  # too many machines for details
+    ],
+)
+def test_only_passed_through_disks_prolong_the_wait(monkeypatch, arguments, slow_node, seconds):
+    slow_list = delay_response(f"/nodes/{slow_node}/disks/list", 20)
+    server = LongRunningServer(monkeypatch, *LOST_DISK, slow_list)
+    notes = " ".join(server.client.get_all_machines(**arguments).notes)
+    assert seconds < server.cluster.clock.now < seconds + 1
+    assert "still being read" in notes
+    assert "no response" not in notes
+    assert LIVE_DISKS not in server.disk_queries
+
+
 @pytest.mark.parametrize("arguments", [{}, {"details": True}])
 def test_no_list_is_requested_while_lvm_may_hang(monkeypatch, arguments):
     recorded = build_recorded_call("dead-disk/grey").recorded["before"]
