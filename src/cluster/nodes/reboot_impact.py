@@ -63,6 +63,7 @@ class RebootOutcome(Enum):
     HAS_EMPTY_MOUNT = auto()  # the storage of a bind mount is unavailable, but it may start
     MOUNTS_SERVED_STORAGE = auto()  # a guest of the same node serves such a bind mount
     HAS_UNREAD_POOL = auto()  # it has a disk on a thin pool whose state is unknown
+    HAS_UNCHECKED_DISK = auto()  # whether its node lists its passed-through disks is unknown
     LOSES_POWER = auto()  # it cannot shut down in its QEMU state, such as paused or io-error
     RESTARTS = auto()
     GOES_DOWN = auto()  # whether it starts again is unknown
@@ -98,6 +99,7 @@ class _StorageTrouble(NamedTuple):
     served_by_guest: set[str]
     is_root_disk_full: bool
     vm_ids_without_disk: set[int]
+    vm_ids_with_unchecked_disk: set[int]
 
 
 def fetch_reboot_predictions(
@@ -116,6 +118,7 @@ def fetch_reboot_predictions(
         config = configs.get(machine.vm_id)
         onboot = config.starts_at_boot if config else None
         obstacle = _fetch_obstacle(reader, machine, config, trouble) if config else None
+        unknowns = list(_iter_unknowns(machine, config, trouble)) if config and machine.runs else []
         if machine.trouble:
             yield Prediction(RebootOutcome.LOSES_POWER, machine)
         # Before a node starts its machines, Proxmox removes the locks of backups.
@@ -124,11 +127,15 @@ def fetch_reboot_predictions(
         elif machine.managed:
             if machine.runs and obstacle:
                 yield obstacle
+            else:
+                yield from unknowns
         elif onboot and obstacle:
             yield obstacle
             # The storage is healthy, so a machine that was stopped on purpose may well come up.
             if machine.status == "stopped" and obstacle.outcome in SERVED_STORAGE_OUTCOMES:
                 yield Prediction(RebootOutcome.STARTS, machine)
+        elif onboot and unknowns:
+            yield from unknowns
         elif onboot and machine.status == "unknown":
             yield Prediction(RebootOutcome.STARTS_FROM_UNKNOWN, machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
@@ -159,9 +166,17 @@ def _fetch_obstacle(
         return Prediction(RebootOutcome.HAS_EMPTY_MOUNT, machine, names)
     if names := mounted & trouble.served_by_guest:
         return Prediction(RebootOutcome.MOUNTS_SERVED_STORAGE, machine, names)
-    if machine.runs and (names := trouble.on_unread_pool.intersection(config.storages)):
-        return Prediction(RebootOutcome.HAS_UNREAD_POOL, machine, names)
     return None
+
+
+def _iter_unknowns(
+    machine: Machine, config: GuestConfig, trouble: _StorageTrouble
+) -> Iterator[Prediction]:
+    """Yield what a machine's start needs, but was not checked. A hang in LVM can cause both."""
+    if names := trouble.on_unread_pool.intersection(config.storages):
+        yield Prediction(RebootOutcome.HAS_UNREAD_POOL, machine, names)
+    if machine.vm_id in trouble.vm_ids_with_unchecked_disk:
+        yield Prediction(RebootOutcome.HAS_UNCHECKED_DISK, machine)
 
 
 def _fetch_storage_trouble(
@@ -180,7 +195,9 @@ def _fetch_storage_trouble(
     candidates = status.shares + status.mounts
     if not (candidates or status.is_slow_but_healthy):
         candidates = list(status.unread)
-    unlisted = fetch_unlisted_disks(reader, fetch_needed_disks(reader, machines))
+    needed_disks = fetch_needed_disks(reader, machines)
+    unlisted = fetch_unlisted_disks(reader, node, needed_disks)
+    unchecked = needed_disks if unlisted is None else []
     return _StorageTrouble(
         missing={name for name in needed if not is_usable.get(name, may_be_hidden)},
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
@@ -190,7 +207,8 @@ def _fetch_storage_trouble(
             name for s in served for name in fetch_dependent_storages(reader, s.storage)
         },
         is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
-        vm_ids_without_disk={disk.vm.vm_id for disk in unlisted},
+        vm_ids_without_disk={disk.vm.vm_id for disk in unlisted or ()},
+        vm_ids_with_unchecked_disk={disk.vm.vm_id for disk in unchecked},
     )
 
 

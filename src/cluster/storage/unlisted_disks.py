@@ -21,7 +21,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ...models import Machine
-from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ..disks.disks import (
     CACHED_DISK_LIST,
@@ -66,13 +65,26 @@ def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[N
     return needed
 
 
-def fetch_unlisted_disks(reader: ClusterReader, needed: list[NeededDisk]) -> list[NeededDisk]:
-    """Return the needed disks that their nodes do not list now. This sends no SMART query."""
-    workers = [
-        reader.api.submit(_fetch_unlisted_on_node, reader, node, disks)
-        for node, disks in group_by(needed, lambda disk: disk.vm.node).items()
-    ]
-    return [disk for worker in workers for disk in worker.result()]
+def fetch_unlisted_disks(
+    reader: ClusterReader, node: str, needed: list[NeededDisk]
+) -> list[NeededDisk] | None:
+    """Return those of a node's needed disks that it does not list now. This sends no SMART query.
+
+    Returns None if the disks were not checked, because the list is late, has failed or is empty.
+    """
+    if not needed:
+        return []
+    reads_full_list = reader.has_requested(CACHED_DISK_LIST, node)
+    # `fetch` can return an old list that stands in.
+    rows = reader.peek(CACHED_DISK_LIST, node) if reads_full_list else None
+    if rows and reader.get_cache_age(CACHED_DISK_LIST, node) is None:
+        return _select_unlisted(needed, rows)
+    if _needs_live_list(reader, node, needed, reads_full_list):
+        return _select_unlisted(needed, _fetch_live_list(reader, node))
+    if reads_full_list and not rows:  # record a gap if that list is late or has failed
+        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
+        return None
+    return []
 
 
 def get_cached_disk_lists(reader: ClusterReader, node: str) -> list[list[DiskRow]]:
@@ -87,21 +99,6 @@ def _is_started_by_backup(vm: Machine) -> bool:
     A backup in stop mode passes through the same state, but only after a start with all disks.
     """
     return vm.status == "prelaunch" and vm.lock == "backup"
-
-
-def _fetch_unlisted_on_node(
-    reader: ClusterReader, node: str, needed: list[NeededDisk]
-) -> list[NeededDisk]:
-    reads_full_list = reader.has_requested(CACHED_DISK_LIST, node)
-    if reads_full_list:
-        rows = reader.peek(CACHED_DISK_LIST, node)  # `fetch` can return an old list that stands in
-        if rows and reader.get_cache_age(CACHED_DISK_LIST, node) is None:
-            return _select_unlisted(needed, rows)
-    if _needs_live_list(reader, node, needed, reads_full_list):
-        return _select_unlisted(needed, _fetch_live_list(reader, node))
-    if reads_full_list:  # record a gap if that list is late or has failed
-        reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
-    return []
 
 
 def _needs_live_list(
@@ -122,9 +119,9 @@ def _fetch_live_list(reader: ClusterReader, node: str) -> list[DiskRow]:
     return reader.fetch_list(LIVE_DISK_LIST, node)
 
 
-def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk]:
+def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk] | None:
     if not rows:  # an empty list proves nothing
-        return []
+        return None
     return [disk for disk in needed if not any(_may_be(disk.device.name, row) for row in rows)]
 
 

@@ -22,7 +22,11 @@ def check_passed_through_disks(context: RuleContext) -> Iterator[Finding]:
     if context.is_cluster_wide and not (rows or any(cached_lists)):
         return  # the search would only add requests for nodes that may be hanging
     needed = fetch_needed_disks(reader, context.fetch_machines_to_search_for_disks())
-    unlisted = fetch_unlisted_disks(reader, needed)
+    workers = [
+        reader.api.submit(fetch_unlisted_disks, reader, node, disks)
+        for node, disks in group_by(needed, lambda disk: disk.vm.node).items()
+    ]
+    unlisted = [disk for worker in workers for disk in worker.result() or ()]
     for disks in group_by(unlisted, lambda disk: disk.vm.vm_id).values():
         yield _build_finding(disks)
 

@@ -68,6 +68,10 @@ OUTCOME_TEMPLATES = {
         "Whether {node} can restart {machines} depends on thin pools that were not read (storage "
         "{storages})."
     ),
+    RebootOutcome.HAS_UNCHECKED_DISK: (
+        "Whether {node} can restart {machines} depends on passed-through disks that were not "
+        "checked."
+    ),
     RebootOutcome.IS_LOCKED: "After the reboot, {machines} will stay stopped because of a lock.",
     RebootOutcome.STAYS_OFF: (
         "After the reboot, {machines} will stay stopped: Start at boot is off."

@@ -436,12 +436,19 @@ def test_a_warning_stays_after_the_full_list_has_failed(monkeypatch):
     assert WARNING in server.client.get_all_machines().notes
 
 
-def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(ask):
+@pytest.fixture
+def read_advice(ask):
+    """Provide a function that returns what a reboot of pve1 would do to VM 100."""
+
     def read_advice(*state):
         answer = ask(*LOST_DISK, *state, tool="list_machines", node="pve1")
         lines = list_section(answer, "If pve1 is rebooted")
         return [line for line in lines if "VM 100" in line and "migrating" not in line]
 
+    return read_advice
+
+
+def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(read_advice):
     line = (
         "After the reboot, VM 100 (web) may not start because of a passed-through disk that pve1 "
         "does not list."
@@ -450,6 +457,49 @@ def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(ask):
     assert line in read_advice(set_resource("qemu/100", hastate="started"))
     (healthy,) = read_advice(*set_disks(SYSTEM_DISK, NAS_DISK))
     assert healthy.startswith("Rebooting pve1 restarts")
+
+
+UNCHECKED = (
+    "Whether pve1 can restart VM 100 (web) depends on passed-through disks that were not checked."
+)
+FAILED_LIST = set_response(DISKS, None, 500)
+
+
+@pytest.mark.parametrize("fault", [FAILED_LIST, delay_response(DISKS, 20), set_disk_list()])
+def test_the_advice_promises_no_restart_without_the_list(read_advice, fault):
+    assert read_advice(fault) == [UNCHECKED]
+    assert UNCHECKED in read_advice(fault, set_resource("qemu/100", hastate="started"))
+
+
+def test_the_advice_needs_no_list_for_other_vms(read_advice):
+    (not_judged,) = read_advice(FAILED_LIST, pass_through("/dev/md0"))
+    assert not_judged.startswith("Rebooting pve1 restarts")
+    (stays_off,) = read_advice(FAILED_LIST, pass_through(onboot=0))
+    assert stays_off.endswith("Start at boot is off.")
+
+
+def test_the_advice_names_both_unread_thin_pools_and_unchecked_disks(read_advice):
+    storage = {"type": "lvmthin", "content": "images", "active": 1, "used": 1, "total": 100}
+    thin_pools, disks = read_advice(
+        FAILED_LIST,
+        set_response("/nodes/pve1/disks/lvmthin", None, 500),
+        set_row("/nodes/pve1/storage", "storage", "thin", **storage),
+        pass_through(scsi0="thin:vm-100-disk-0"),
+    )
+    assert "depends on thin pools that were not read" in thin_pools
+    assert disks == UNCHECKED
+
+
+@pytest.mark.parametrize(
+    ("listed", "is_checked"), [((SYSTEM_DISK, NAS_DISK), True), ((SYSTEM_DISK,), False)]
+)
+def test_a_cached_list_is_a_check_unless_its_confirmation_fails(monkeypatch, listed, is_checked):
+    state = *LOST_DISK, *set_disks(*listed)
+    server = LongRunningServer(monkeypatch, *state)
+    server.look_up()
+    server.change(*state, set_response(LIVE_DISKS, None, 500))
+    notes = " ".join(server.client.get_all_machines(node="pve1").notes)
+    assert (UNCHECKED not in notes) is is_checked
 
 
 @in_cluster_wide_lists
