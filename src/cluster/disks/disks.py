@@ -25,6 +25,7 @@ DiskRow = TypedDict(
     "DiskRow",
     {
         "devpath": str,
+        "vendor": str,  # from SCSI, padded with spaces; ATA for a SATA disk
         "model": str,
         "serial": str,
         "wwn": str,

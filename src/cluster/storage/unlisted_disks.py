@@ -5,11 +5,12 @@ one. That has these limits:
 
 - A lost /dev/sdX is missed once another disk has taken its name, and so is a lost partition of a
   listed disk.
-- A lost ID is missed if any listed disk has no serial number. A lost `usb-` ID is missed unless all
-  listed disks are NVMe.
+- A lost ID is missed if a listed disk has no serial number. A lost `usb-` ID is missed unless all
+  listed disks are NVMe or have the vendor ATA, as SATA disks do. One that begins with `usb-ATA_` is
+  missed beside a SATA disk too.
 - Proxmox lists neither iSCSI LUNs nor optical drives. So a LUN that is passed through as /dev/sdX
-  looks lost, and so does an optical drive without `media=cdrom`. Whether Proxmox lists NVMe over a
-  network has not been verified.
+  without `shared=1` looks lost, and so does an optical drive without `media=cdrom`. Whether Proxmox
+  lists NVMe over a network has not been verified.
 - Only a list with details judges a VM whose first passed-through disk is still a pending change.
 
 The gate lets a confirmation pass an unanswered list with SMART. If zpool has just begun to hang,
@@ -36,7 +37,7 @@ from ..guests.config import (
     fetch_machines_with_configs,
     list_disks_of_next_start,
 )
-from ..guests.passed_through_disks import may_lead_to
+from ..guests.passed_through_disks import USB_ID_PREFIX, may_lead_to
 from .disk_lists import prefetch_disk_lists
 
 # The kinds of path whose disks Proxmox lists (`get_disks` in Diskmanage.pm). The WWN of an ATA or
@@ -53,14 +54,14 @@ class NeededDisk(NamedTuple):
 
 
 def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[NeededDisk]:
-    """Return the disks of the running VMs' next starts, if Proxmox lists their kind of path."""
+    """Return the disks of the running VMs' next starts, if Proxmox would list them."""
     vms = [m for m in machines if m.type == "qemu" and m.runs and not _is_started_by_backup(m)]
     needed = []
     for vm, config in fetch_machines_with_configs(reader, vms):
         endpoint = build_pending_changes_endpoint(vm)
         if config.passed_through_disks or reader.has_requested(endpoint):
             for disk in list_disks_of_next_start(config, reader.fetch_list(endpoint)):
-                if KERNEL_PATH.fullmatch(disk.name) or ID_PATH.fullmatch(disk.name):
+                if _can_be_judged(disk):
                     needed.append(NeededDisk(vm, disk))
     return needed
 
@@ -101,6 +102,14 @@ def _is_started_by_backup(vm: Machine) -> bool:
     return vm.status == "prelaunch" and vm.lock == "backup"
 
 
+def _can_be_judged(disk: Device) -> bool:
+    if disk.option.startswith("unused"):  # a start does not open it
+        return False
+    if disk.is_shared and disk.name.startswith("/dev/sd"):  # it may be an iSCSI LUN
+        return False
+    return bool(KERNEL_PATH.fullmatch(disk.name) or ID_PATH.fullmatch(disk.name))
+
+
 def _needs_live_list(
     reader: ClusterReader, node: str, needed: list[NeededDisk], reads_full_list: bool
 ) -> bool:
@@ -129,6 +138,9 @@ def _may_be(path: str, disk: DiskRow) -> bool:
     """Whether a path may lead to a listed disk, or to a partition of it."""
     if KERNEL_PATH.fullmatch(path):
         return has_device_path(path, disk)
+    # A `usb-` ID begins with the SCSI vendor, which the row has too (`usb_id` in udev).
+    if path.startswith(USB_ID_PREFIX) and str(disk.get("vendor")).strip() == "ATA":
+        return path.startswith(f"{USB_ID_PREFIX}ATA_")
     serial = _normalise(disk.get("serial"))
     if not serial or may_lead_to(path, disk):
         return True

@@ -88,7 +88,7 @@ def test_a_vm_has_one_warning_for_all_its_lost_disks(ask):
         "/dev/sdaa",
         "/dev/nvme0n1p1",
         "/dev/sdb,backup=0",
-        "/dev/sdb,shared=1",
+        f"{BY_ID}ata-Example_NAS1,shared=1",
         "file=/dev/sdb,serial=SYS1",
         f"{BY_ID}ata-Example_NAS1",
         f"{BY_ID}ata-Example_NAS1-part1",
@@ -102,9 +102,22 @@ def test_each_kind_of_path_that_proxmox_lists_is_judged(ask, drive):
     assert list_warnings(ask(*LOST_DISK, pass_through(drive), **LOOKUP))
 
 
-def test_a_usb_id_is_lost_if_only_nvme_disks_remain(ask):
-    drive = pass_through(f"{BY_ID}usb-Example_Bridge_0001-0:0")
-    assert list_warnings(ask(drive, *set_disks(NVME_DISK), **LOOKUP))
+SATA = {"vendor": "ATA     "}
+USB_ID = f"{BY_ID}usb-Example_Bridge_0001-0:0"
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [[NVME_DISK], [NVME_DISK, SYSTEM_DISK | SATA], [SYSTEM_DISK | SATA | {"serial": "unknown"}]],
+)
+def test_a_usb_id_is_lost_if_only_nvme_and_sata_disks_remain(ask, rows):
+    assert list_warnings(ask(pass_through(USB_ID), *set_disks(*rows), **LOOKUP))
+
+
+def test_a_failing_sata_disk_may_still_be_the_one_with_a_usb_id(ask):
+    failing = NAS_DISK | SATA | {"health": "FAILED!"}
+    answer = ask(pass_through(USB_ID), *set_disks(failing), **LOOKUP)
+    assert "It may be passed through to VM 100" in answer.text
 
 
 @pytest.mark.parametrize(
@@ -125,7 +138,9 @@ def test_a_usb_id_is_lost_if_only_nvme_disks_remain(ask):
         (f"{BY_ID}scsi-35000c500a1b2c3d4", {"serial": "5000c500a1b2c3d4"}),
         (f"{BY_ID}scsi-35000c500a1b2c3d4", {"wwn": "0x5000c500a1b2c3d4"}),
         (f"{BY_ID}scsi-35000c500a1b2c3d4", {"by_id_link": f"{BY_ID}scsi-35000c500a1b2c3d4"}),
-        (f"{BY_ID}usb-Example_Bridge_0001-0:0", {"by_id_link": f"{BY_ID}ata-Example_NAS1"}),
+        (USB_ID, {"by_id_link": f"{BY_ID}ata-Example_NAS1"}),
+        (USB_ID, {"vendor": "Example "}),
+        (f"{BY_ID}usb-ATA_Example_0001-0:0", SATA),
     ],
 )
 def test_there_is_no_warning_if_a_listed_disk_may_be_the_one(ask, path, fields):
@@ -135,6 +150,7 @@ def test_there_is_no_warning_if_a_listed_disk_may_be_the_one(ask, path, fields):
 @pytest.mark.parametrize(
     "drive",
     [
+        "/dev/sdb,shared=1",
         "/dev/mmcblk0",
         "/dev/md0",
         "/dev/mapper/data",
@@ -152,6 +168,11 @@ def test_there_is_no_warning_if_a_listed_disk_may_be_the_one(ask, path, fields):
 )
 def test_a_device_that_proxmox_may_not_list_is_not_judged(ask, drive):
     assert not list_warnings(ask(*LOST_DISK, pass_through(drive), **LOOKUP))
+
+
+def test_an_unused_disk_is_not_judged(ask):
+    drives = pass_through("/dev/sda", unused0="/dev/sdb")
+    assert not list_warnings(ask(*LOST_DISK, drives, **LOOKUP))
 
 
 def test_a_stopped_vm_is_not_judged(ask):
