@@ -163,6 +163,13 @@ def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
     if error is None:
         return request.result()
     if isinstance(error, ProxmoxError):
-        return error
+        return _copy_error(error)
     log.error("Unexpected error. Please report it as a bug:", exc_info=error)
     return ProxmoxError("Proxmox sent an unexpected response (see the MCP server's log)")
+
+
+def _copy_error(error: ProxmoxError) -> ProxmoxError:
+    """Return a copy to raise. A traceback on the cached original would keep the call in memory."""
+    duplicate = type(error).__new__(type(error), *error.args)  # subclasses differ in `__init__`
+    vars(duplicate).update(vars(error))
+    return duplicate

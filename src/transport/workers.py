@@ -9,7 +9,10 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from threading import Condition, Thread
+from traceback import clear_frames
 from typing import Any, ParamSpec, TypeVar
+
+from ..models import ProxmoxError
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -58,5 +61,18 @@ class WorkerPool:
             try:
                 future.set_result(job())
             except BaseException as error:  # noqa: BLE001 - future.result() raises it again
+                del job  # this frame is in the traceback, and is still running
+                _release_frames(error)
                 future.set_exception(error)
         return True
+
+
+def _release_frames(error: BaseException) -> None:
+    """Keep a failure, which may be cached, from holding on to the tool call that it came from.
+
+    A traceback's local variables lead to that call's reader, and so to all of its responses.
+    """
+    if isinstance(error, ProxmoxError):
+        error.__traceback__ = error.__context__ = error.__cause__ = None
+    else:
+        clear_frames(error.__traceback__)  # the log needs only the files and lines

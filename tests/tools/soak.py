@@ -2,7 +2,8 @@
 
 The server gets 2,000 mixed tool calls over stdio, in ten rounds. Pauses in each round let the
 connections go idle. The first and the last round end with a hung node. Resource usage is measured
-after each of these two rounds, once the hung requests have timed out.
+after each of these two rounds, once the hung requests have timed out. No guest agent is running, so
+the cache always holds failures of different ages.
 """
 
 import asyncio
@@ -113,10 +114,9 @@ class Workload:
             assert not result.get("isError"), (call, result)
 
     def _choose_read_only_call(self) -> ToolCall:
-        # No VM has a guest agent, so a list of one machine also gets error responses.
         name = f"app-{self.random.randrange(MACHINES):04}"
         node = f"pve{self.random.randint(1, NODES):02}"
-        filters = [{}, {"name": name}, {"node": node}, {"status": "stopped"}]
+        filters = [{}, {"name": name}, {"node": node}, {"status": "stopped"}, {"details": True}]
         machine_lists = [("list_machines", arguments) for arguments in filters]
         return self.random.choice(
             [("list_infrastructure", {}), ("list_storage", {}), *machine_lists]
@@ -126,6 +126,17 @@ class Workload:
         vm_id = self.random.randrange(100, 100 + MACHINES, NODES)  # the machines on pve01
         tool = self.random.choice(["start_machine", "stop_machine"])
         return tool, {"vm_id": vm_id, "node": "pve01"}
+
+
+def stop_guest_agents(pve: FakePve) -> None:
+    respond_normally = pve._answer
+
+    async def respond(request: web.Request, *options: Any) -> web.Response:
+        if "/agent/" in request.path:
+            return web.Response(status=500, reason="QEMU guest agent is not running")
+        return await respond_normally(request, *options)
+
+    pve._answer = respond
 
 
 def run_rounds(environ: dict[str, str], node: HangingNode) -> list[ResourceUsage]:
@@ -145,6 +156,7 @@ def run_rounds(environ: dict[str, str], node: HangingNode) -> list[ResourceUsage
 
 async def serve_and_run_rounds() -> list[ResourceUsage]:
     cluster = build_cluster(NODES, MACHINES, latency=0)
+    stop_guest_agents(cluster.pve)
     node = HangingNode(cluster.pve)
     async with serve_cluster(cluster) as environ:
         return await asyncio.to_thread(run_rounds, environ, node)
