@@ -162,21 +162,17 @@ class RuleContext:
         reader = self.reader
         with self._lock:
             if self._snapshot is None:
-                machines = fetch_machines_with_names(reader, self._fetch_machines_without_tasks())
+                # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
+                silent = set(self.online) - reader.reporting
+                # The overview requests the other nodes' guest lists in any case.
+                listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
+                machines = fetch_machines_with_names(reader, fetch_machines(reader, silent, listed))
                 nodes = () if self._horizon is None else self.node_names
                 ids = {machine.vm_id for machine in machines}
                 self._snapshot = fetch_machines_and_history(
                     reader, machines, ids, nodes, self._horizon or 0
                 )
             return self._snapshot
-
-    def _fetch_machines_without_tasks(self) -> list[Machine]:
-        reader = self.reader
-        # Without pvestatd, /cluster/resources lacks even the names of a node's machines.
-        silent = set(self.online) - reader.reporting
-        # The overview requests the other nodes' guest lists in any case.
-        listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
-        return fetch_machines(reader, silent, listed)
 
     def fetch_machines_to_search_for_disks(self) -> list[Machine]:
         """Return the machines whose configurations may be read to find passed-through disks.
@@ -194,7 +190,7 @@ class RuleContext:
         if not (ids_with_devices or nodes_with_disks):
             return []
         if self.is_storage_list:  # it must not wait for the tasks
-            machines = self._fetch_machines_without_tasks()
+            machines = fetch_machines(reader, nodes_with_disks - reader.reporting)
         else:
             machines = self.fetch_all_machines()
         with_devices = [m for m in machines if m.vm_id in ids_with_devices and m.node in online]

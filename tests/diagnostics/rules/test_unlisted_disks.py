@@ -629,6 +629,16 @@ def test_only_the_vms_of_nodes_with_a_list_of_disks_are_searched(ask, monkeypatc
     assert list_read_configs(urls) == {*range(100, 109), 112}
 
 
+def test_without_pvestatd_only_a_node_with_a_list_of_disks_is_asked_for_its_vms(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    silent = (set_row("/nodes", "node", node, status="unknown") for node in ("pve1", "pve2"))
+    stopped = set_row("/nodes/pve1/services", "service", "pvestatd", **{"active-state": "inactive"})
+    unknown_vm = set_resource("qemu/100", status="unknown")
+    answer = ask(*LOST_OUTSIDE_JOBS, *silent, stopped, unknown_vm, tool="list_storage")
+    assert list_warnings(answer) == [WARNING]
+    assert not any("/nodes/pve2/qemu" in url for url in urls)
+
+
 @pytest.mark.parametrize("state", [LOST_OUTSIDE_JOBS, LOST_DISK])
 def test_list_storage_does_not_request_the_tasks_for_the_search(ask, monkeypatch, state):
     urls = record_requests(monkeypatch)
