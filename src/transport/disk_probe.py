@@ -23,6 +23,7 @@ def probe_smartctl_ends(node: str, get: Callable[[str], Any]) -> bool:
             # The list reads the attributes of SSDs too. The parameter also makes the path gated.
             get(f"nodes/{node}/disks/smart?healthonly=0&disk={disk['devpath']}")
         except ProxmoxError as error:
+            error.__traceback__ = None  # the gate keeps the error, but must not keep this call
             if error.status == 403:  # this path needs Sys.Audit on /, and the list does not
                 return False
             if not is_from_worker(error):  # such as for a disk that has just been removed

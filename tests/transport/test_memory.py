@@ -13,6 +13,7 @@ from proxmoxer import ResourceException
 
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
+from src.transport.disk_probe import probe_smartctl_ends
 from src.transport.reader import ClusterReader
 from src.transport.workers import WorkerPool
 from tests.support.process import wait_for
@@ -103,3 +104,16 @@ def test_an_unexpected_exception_keeps_its_traceback_but_no_call(count_readers, 
     client.get_all_machines(name="100")
     assert "in respond_or_fail" in caplog.text
     assert count_readers() == 0
+
+
+@pytest.mark.parametrize("status", [403, 500])
+def test_a_failure_that_the_probe_of_the_disks_handles_keeps_no_traceback(status):
+    error_in_gate = ProxmoxError("The query failed", status=status)
+
+    def get(path):
+        if "disks/smart" in path:
+            raise error_in_gate
+        return [{"devpath": "/dev/sda"}]
+
+    assert probe_smartctl_ends("pve1", get) is (status == 500)
+    assert error_in_gate.__traceback__ is None
