@@ -79,7 +79,8 @@ def fetch_ids_with_device_paths(reader: ClusterReader) -> set[int | None]:
 def fetch_machines_outside_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Machine]:
     """Return the machines that no enabled job includes. Jobs that cannot be read include nothing.
 
-    A machine that has just joined a job stays outside until the job's cached volumes list it.
+    A machine that has just joined a job stays outside while the job's cached volumes list only
+    other guests.
     """
     included_ids = set()
     for job in fetch_enabled_jobs(reader):
