@@ -36,9 +36,10 @@ PROXY_TIMEOUT = 30  # until pveproxy gives up on a hung node
 THREAD_IDLE_TIME = 12  # idle threads exit after 10 s
 
 OPEN_FILES, THREADS, MEMORY = "open files", "threads", "memory (MiB)"
-# Without any leak, resident memory rises by 10 to 20 MiB before it levels off: the allocator keeps
-# memory that threads have freed.
+# Without any leak, resident memory rises before it levels off: the allocator keeps memory that
+# threads have freed. With glibc's default of many arenas, that alone comes close to the limit.
 ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 20}
+ALLOCATOR_SETTINGS = {"MALLOC_ARENA_MAX": "1"}
 
 ToolCall = tuple[str, dict[str, Any]]
 ResourceUsage = dict[str, int]
@@ -143,7 +144,7 @@ def run_rounds(environ: dict[str, str], node: HangingNode) -> list[ResourceUsage
     """Return the server's resource usage after the first round and after the last."""
     usages = []
     # Nobody reads the log, which would block the server if it filled a pipe.
-    with Server(COMMAND, environ, stderr=subprocess.DEVNULL) as server:
+    with Server(COMMAND, environ | ALLOCATOR_SETTINGS, stderr=subprocess.DEVNULL) as server:
         server.watchdog.cancel()  # the run takes longer than a test may
         workload = Workload(server, node)
         for number in range(1, ROUNDS + 1):
