@@ -186,6 +186,12 @@ def test_a_stopped_vm_in_a_manual_backup_is_not_judged(ask, tool):
     assert not list_warnings(ask(*LOST_OUTSIDE_JOBS, backup, tool=tool))
 
 
+@in_cluster_wide_lists
+def test_a_running_vm_keeps_its_warning_during_a_backup(ask, tool):
+    backup = set_machine("qemu/100", status="running", lock="backup")
+    assert list_warnings(ask(*LOST_OUTSIDE_JOBS, backup, tool=tool)) == [WARNING]
+
+
 def test_a_vm_that_runs_only_for_its_backup_is_not_judged(monkeypatch):
     state = "vm-backups/during-stopped"
     machines = replay_state(monkeypatch, state, 0, tool="list_machines").data["machines"]
