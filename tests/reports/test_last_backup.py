@@ -59,3 +59,44 @@ def test_an_old_backup_belongs_to_the_machine_if_no_task_is_missing(ask):
         add_backup_task(NOW - 2 * DAY, 100, id="100"), *later, tool="list_machines", name="web"
     ).text
     assert "A backup of VM 100 (web) was made" in text
+
+
+def add_backups_due_together(later_storage, **later_changes):
+    """Two tasks start in the same second. One waits for the lock for half an hour."""
+    (earlier_storage,) = {"local", "pbs"} - {later_storage}
+    return [
+        add_backup_task(
+            NOW - HOUR,
+            100,
+            options=f"--all 1 --storage {storage}",
+            upid=f"UPID:pve1:{storage}:vzdump::root@pam:",
+            **changes,
+        )
+        for storage, changes in (
+            (earlier_storage, {}),
+            (later_storage, {"waited": 1800} | later_changes),
+        )
+    ]
+
+
+@pytest.mark.parametrize("storage", ["local", "pbs"])
+def test_the_last_of_two_backups_that_were_due_together_is_the_one_that_waited(ask, storage):
+    answer = ask(*add_backups_due_together(storage), tool="list_machines", name="100")
+    (machine,) = answer.data["machines"]
+    assert machine["last_backup"] == NOW - HOUR + 1860
+    assert machine["last_backup_storage"] == storage
+
+
+STILL_RUNNING = {
+    "status": None,
+    "endtime": None,
+    "end": ("INFO: Starting Backup of VM 101 (qemu)",),
+}
+
+
+@pytest.mark.parametrize("task", [{}, STILL_RUNNING])
+def test_the_failure_of_the_backup_that_waited_is_the_latest_result(ask, task):
+    backups = add_backups_due_together("pbs", _100="got timeout", **task)
+    (machine,) = ask(*backups, tool="list_machines", name="100").data["machines"]
+    assert machine["last_backup_storage"] == "local"
+    assert machine["backup_error"] == "got timeout"

@@ -156,7 +156,12 @@ def _filter_and_sort(
 ) -> list[BackupLog]:
     machines_by_id = {machine.vm_id: machine for machine in machines}
     filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
-    return sorted(filtered_logs, key=lambda log: -log.task.start_time)
+    # Jobs that are due together start in the same second, but vzdump's lock runs them in turn.
+    return sorted(
+        filtered_logs,
+        key=lambda log: (log.task.start_time, log.task.is_running, log.task.end_time),
+        reverse=True,
+    )
 
 
 def _fetch_latest_logs(
