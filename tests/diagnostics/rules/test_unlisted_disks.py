@@ -601,6 +601,15 @@ def test_a_warning_stays_when_the_vm_is_added_to_a_job(monkeypatch):
     assert not any("included_volumes" in url for url in server.urls)
 
 
+def test_the_vms_of_two_jobs_are_all_inside_jobs(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    first_job = change_job(exclude="100,112")
+    second_job = list_in_backup_job("qemu/112", "local:112/vm-112-disk-0.qcow2")
+    answer = ask(*LOST_OUTSIDE_JOBS, first_job, second_job, tool="list_storage")
+    assert list_read_configs(urls) == {100}
+    assert list_warnings(answer) == [WARNING]
+
+
 def add_vms_outside_jobs(running, stopped):
     """Add VMs from ID 1000 on to pve1. Apart from VM 100, only they are in no backup job."""
     statuses = dict(enumerate(["running"] * running + ["stopped"] * stopped, 1000))
