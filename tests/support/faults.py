@@ -14,7 +14,7 @@ from tests.support.tasks import DAY
 DEFAULT_CERT, CUSTOM_CERT = "pve-ssl.pem", "pveproxy-ssl.pem"  # issued by Proxmox; ACME or uploaded
 
 
-def delay_response(path: str, seconds: int) -> Override:
+def delay_response(path: str, seconds: float) -> Override:
     """Make the response for an API path take this many seconds."""
     return lambda recorded: ensure_response(recorded, path).update(seconds=seconds)
 

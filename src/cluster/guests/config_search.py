@@ -1,8 +1,9 @@
 """A bounded search through the configurations of guests that the answer is not about."""
 
-from ...models import Machine
+from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
-from ...transport.reader import ClusterReader
+from ...transport.reader import GRACE_TIMEOUT, ClusterReader
+from ...transport.throttle import MAX_CONCURRENT_REQUESTS
 from .config import (
     GuestConfig,
     build_config_endpoint,
@@ -70,6 +71,41 @@ def fetch_configs_in_rounds(
             reader.gaps.add(subject, "there are too many to check them all in time")
             break
     return configs
+
+
+def fetch_configs_in_pairs(
+    reader: ClusterReader, guests: list[Machine], subject: str
+) -> GuestConfigs:
+    """Send two requests per node at a time, so that none times out in the node's queue.
+
+    If the call runs out of time or a node does not respond, the rest is a gap about `subject`.
+    """
+    queues = group_by(guests, lambda guest: guest.node).values()
+    workers = [reader.api.submit(_request_in_pairs, reader, queue) for queue in queues]
+    for worker in workers:
+        worker.result()
+    requested = []
+    for guest in guests:
+        if reader.has_requested(build_config_endpoint(guest)):
+            requested.append(guest)
+        else:
+            reader.gaps.add(subject, "not all guests could be checked in time", guest.node)
+    return fetch_machines_with_configs(reader, requested)
+
+
+def _request_in_pairs(reader: ClusterReader, guests: list[Machine]) -> None:
+    # Another node that hangs can use up the call's time before the search begins.
+    earliest_end = reader.elapsed + GRACE_TIMEOUT
+    for index in range(0, len(guests), MAX_CONCURRENT_REQUESTS):
+        pair = guests[index : index + MAX_CONCURRENT_REQUESTS]
+        responses = reader.fetch_many({guest.vm_id: build_config_endpoint(guest) for guest in pair})
+        is_late = reader.is_out_of_time and reader.elapsed > earliest_end
+        if is_late or all(map(_is_unanswered, responses.values())):
+            return
+
+
+def _is_unanswered(response: object) -> bool:
+    return isinstance(response, ProxmoxError) and (response.lost or response.status >= 595)
 
 
 def record_unchecked_guests(

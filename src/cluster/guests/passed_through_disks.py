@@ -18,8 +18,9 @@ from typing import NamedTuple
 from ...models import Machine
 from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
-from ..disks.disks import DiskRow, find_named_disks, identify_disk
-from .config import Device, DeviceKind, GuestConfig, fetch_machines_with_configs
+from ..disks.disks import PASSED_THROUGH_GAP_LABEL, DiskRow, find_named_disks, identify_disk
+from .config import Device, DeviceKind, GuestConfig
+from .config_search import fetch_configs_in_pairs
 
 DISK_PATH = re.compile(r"/dev/(disk/|sd|nvme)")
 PARTITION_PATH = re.compile(r".*-part\d+|/dev/([a-z]+|\w+\dp)\d+")
@@ -54,7 +55,7 @@ def fetch_disk_users(
     reader: ClusterReader, disk: DiskRow, node_disks: list[DiskRow], machines: list[Machine]
 ) -> DiskUsers:
     """Search the configurations of `machines`, which must be on the disk's node."""
-    configs = fetch_machines_with_configs(reader, machines)
+    configs = fetch_configs_in_pairs(reader, machines, PASSED_THROUGH_GAP_LABEL)
     key = identify_disk(disk)
     users = {}
     possible_users = {}

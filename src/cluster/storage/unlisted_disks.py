@@ -31,12 +31,8 @@ from ..disks.disks import (
     DiskRow,
     has_device_path,
 )
-from ..guests.config import (
-    Device,
-    build_pending_changes_endpoint,
-    fetch_machines_with_configs,
-    list_disks_of_next_start,
-)
+from ..guests.config import Device, build_pending_changes_endpoint, list_disks_of_next_start
+from ..guests.config_search import fetch_configs_in_pairs
 from ..guests.passed_through_disks import USB_ID_PREFIX, may_lead_to
 from .disk_lists import prefetch_disk_lists
 
@@ -57,7 +53,7 @@ def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[N
     """Return the disks of the running VMs' next starts, if Proxmox would list them."""
     vms = [m for m in machines if m.type == "qemu" and m.runs and not _is_started_by_backup(m)]
     needed = []
-    for vm, config in fetch_machines_with_configs(reader, vms):
+    for vm, config in fetch_configs_in_pairs(reader, vms, PASSED_THROUGH_GAP_LABEL):
         endpoint = build_pending_changes_endpoint(vm)
         if config.passed_through_disks or reader.has_requested(endpoint):
             for disk in list_disks_of_next_start(config, reader.fetch_list(endpoint)):

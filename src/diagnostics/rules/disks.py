@@ -96,9 +96,6 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     """Report each failing or worn-out physical disk, with the storages and machines that use it."""
     reader = context.reader
     rows = fetch_disk_rows(context)
-    wait_for_all(
-        [row["smart_problems"] for _, row in rows if "smart_problems" in row], SMART_TIMEOUT
-    )
     if context.is_cluster_wide or context.topic is Topic.NODE:
         _record_unknown_health(reader, rows)
     if context.is_cluster_wide:
@@ -298,7 +295,10 @@ def _advise_on_zfs_disk(groups: list[DiskGroup], row: DiskRow, boot_pool: DiskGr
 
 
 def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
-    """List the disks. For selected machines, wake only nodes that hold their disks themselves."""
+    """List the disks. For selected machines, wake only nodes that hold their disks themselves.
+
+    This also waits for the SMART attributes, whose queries would give way to a caller's requests.
+    """
     reader = context.reader
     nodes = context.online
     endpoint = CACHED_DISK_LIST
@@ -317,6 +317,8 @@ def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     failed = {node for node in nodes if reader.fetch_error(endpoint, node)}
     for node in reader.offline | {node for node in failed if reader.fetch_error(ZFS_POOLS, node)}:
         reader.invalidate(endpoint, node)
+    smart_queries = [row["smart_problems"] for _, row in rows if "smart_problems" in row]
+    wait_for_all(smart_queries, SMART_TIMEOUT)
     return rows
 
 
