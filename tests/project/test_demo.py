@@ -45,6 +45,7 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
     assert "matches (name 10.0.0.12): 1 running" in output
     assert "VM 101 (db) waited mainly for disk" in output
+    assert "SMART PASSED, 9% worn, temperature 34 C" in output
     assert 'Notes: "CI runner Start it for a release.' in output
     explained_errors = re.findall(r"(?m)^\(This error is intended: .+\nERROR: ", output)
     assert len(explained_errors) == output.count("ERROR: ") == 3

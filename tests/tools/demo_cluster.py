@@ -192,14 +192,16 @@ class DemoCluster(Cluster):
             self.pve.add_node(node, online=node != "pve3")
             metrics_at = self.history.build_node_metrics(node)
             self.raw[f"/nodes/{node}/rrddata"] = partial(respond_with_rrd_data, metrics_at)
-        for node, wearout, health in (("pve1", 91, "PASSED"), ("pve2", 38, "FAILED!")):
+        disks = ("pve1", 91, "PASSED", "34"), ("pve2", 38, "FAILED!", "41")
+        for node, wearout, health, degrees in disks:
             self.raw[f"/nodes/{node}/time"] = respond_with_time
             volume_group = {"name": "pve", "children": [{"name": "/dev/sda3", "leaf": 1}]}
             self.rows[f"/nodes/{node}/disks/lvm"] = {"children": [volume_group]}
             disk = {"type": "ssd", "model": "EXAMPLE-SSD-960", "size": 960 * 10**9, "used": "LVM"}
             disk |= {"devpath": "/dev/sda", "serial": f"S4{node[-1]}1907"}
             self.rows[f"/nodes/{node}/disks/list"] = [disk | {"health": health, "wearout": wearout}]
-            smart = {"health": health, "type": "ata", "attributes": []}
+            temperature = {"id": "194", "name": "Temperature_Celsius", "raw": degrees}
+            smart = {"health": health, "type": "ata", "attributes": [temperature]}
             self.rows[f"/nodes/{node}/disks/smart"] = smart
         no_ceph = "binary not installed: /usr/bin/ceph-mon"
         self.raw["/cluster/ceph/status"] = partial(respond_with_error, no_ceph)

@@ -311,6 +311,7 @@ def format_disk(disk: Disk) -> str:
         disk.size and format_bytes(disk.size),
         "health unknown" if disk.health == "UNKNOWN" else f"SMART {disk.health}",
         disk.worn is not None and f"{format_percent(disk.worn)} worn",
+        disk.temperature is not None and f"temperature {disk.temperature} C",
     )
     return f"- {disk.device} on {disk.node}: {properties}; {disk.use or 'use unknown'}"
 

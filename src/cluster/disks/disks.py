@@ -16,7 +16,7 @@ from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows,
 from .smart import (
     RELIABILITY_WARNING,
     TEMPERATURE_WARNING,
-    SmartProblems,
+    SmartData,
     start_smart_queries,
 )
 
@@ -40,7 +40,7 @@ DiskRow = TypedDict(
         "osdid-list": list[Number] | None,  # a disk can have several
         "db": Number,  # how many OSDs keep their DB on the disk
         "wal": Number,
-        "smart_problems": Future[SmartProblems],  # added by `start_smart_queries`
+        "smart_data": Future[SmartData],  # added by `start_smart_queries`
     },
     total=False,
 )
@@ -140,7 +140,7 @@ VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
 
 def parse_disk(node: str, row: DiskRow) -> Disk:
     health = sanitize(row.get("health") or "UNKNOWN", 100)
-    problems = get_smart_problems(row)
+    smart = get_smart_data(row)
     return Disk(
         node=node,
         device=sanitize(row.get("devpath"), 40),
@@ -150,13 +150,14 @@ def parse_disk(node: str, row: DiskRow) -> Disk:
         size=parse_int(row.get("size")),
         health="UNKNOWN" if health in UNREADABLE_SMART_STATES else health,
         worn=_parse_wear(row),
-        smart_problems=problems.labels if problems else None,
+        smart_problems=smart.problems if smart else None,
+        temperature=smart.temperature if smart else None,
     )
 
 
-def get_smart_problems(row: DiskRow) -> SmartProblems | None:
+def get_smart_data(row: DiskRow) -> SmartData | None:
     """Return the result of a disk's SMART query, or None if it has not been answered."""
-    query = row.get("smart_problems")
+    query = row.get("smart_data")
     return query.result() if query and is_answered(query) else None
 
 
@@ -180,7 +181,7 @@ def is_failing(disk: Disk) -> bool:
     return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
 
 
-def predicts_own_failure(disk: Disk, problems: SmartProblems | None) -> bool:
+def predicts_own_failure(disk: Disk, smart: SmartData | None) -> bool:
     """Whether a disk's SMART status says that it is failing, unless heat or wear may explain that.
 
     An NVMe disk has the status FAILED! whenever it has a critical warning.
@@ -189,7 +190,7 @@ def predicts_own_failure(disk: Disk, problems: SmartProblems | None) -> bool:
         return SAS_FAILURE_PREDICTION in disk.health
     if disk.type != "nvme":
         return True
-    warnings = set(problems.warnings if problems else ())
+    warnings = set(smart.warnings if smart else ())
     warnings.discard(TEMPERATURE_WARNING)
     if disk.worn is None or disk.worn >= 1:
         warnings.discard(RELIABILITY_WARNING)

@@ -1,4 +1,7 @@
-"""SMART attributes that reveal a failing disk, even if its overall SMART status is PASSED."""
+"""A disk's SMART attributes: its temperature, and signs of failure that PASSED can hide.
+
+The temperature of an NVMe disk is its composite one. A single sensor can be 20 degrees hotter.
+"""
 
 import re
 from typing import NamedTuple
@@ -9,7 +12,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.api import Api
 from ...transport.endpoint import Cost, Endpoint
 from ...transport.throttle import Throttle
-from ...transport.values import Row, parse_rows
+from ...transport.values import Row, parse_int, parse_rows
 
 # smartd reports any pending or uncorrectable sector (smartd.conf, -C and -U). It defines no limit
 # for reallocated sectors, of which a few are harmless.
@@ -33,25 +36,33 @@ WARNING_REASON = re.compile(r"^- (.+)", re.MULTILINE)
 TEMPERATURE_WARNING = "temperature is above or below threshold"
 # Many disks set this bit as soon as they have used their rated life.
 RELIABILITY_WARNING = "NVM subsystem reliability has been degraded"
+# ATA attributes, in order of preference. Some SSDs give their remaining life (231) the same name.
+TEMPERATURE_IDS = (194, 190)
+TEMPERATURE_LINE = re.compile(r"^(?:Current Drive )?Temperature: +(.*)", re.MULTILINE)  # SAS, NVMe
+# 1 to 99 degrees Celsius. A disk without a sensor can report 0, -1 or 128.
+PLAUSIBLE_TEMPERATURE = re.compile(r"[1-9]\d?\b")
+CONSTANT_TEMPERATURE = re.compile(r"(\d+) \(Min/Max \1/\1\b")  # Example: 33 (Min/Max 33/33)
 
 
-class SmartProblems(NamedTuple):
+class SmartData(NamedTuple):
     """What a disk's SMART attributes reveal.
 
     Attributes:
         counts: The counters that are too high, each with its noun. Example: (16, "pending sector").
         warnings: The critical warnings of an NVMe disk, as smartctl names them.
+        temperature: In degrees Celsius, or None without a plausible value. It is never a problem.
     """
 
     counts: tuple[tuple[int, str], ...]
     warnings: tuple[str, ...]
+    temperature: int | None
 
     @property
     def is_only_heat(self) -> bool:
         return not self.counts and self.warnings == (TEMPERATURE_WARNING,)
 
     @property
-    def labels(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[str, ...]:
         """The problems for display. Example: 16 pending sectors."""
         return (
             *(pluralize(count, noun) for count, noun in self.counts),
@@ -71,13 +82,13 @@ def start_smart_queries(api: Api, node: str, disk_rows: object) -> None:
                 f"nodes/{node}/disks/smart?disk={row['devpath']}",
                 cost=Cost.WAKES_DISKS,
                 throttle_per_node=True,
-                parse=parse_smart_problems,
+                parse=parse_smart_data,
             )
             thread_pool, _ = throttle.choose_thread_pool_and_timeout(endpoint)
-            row["smart_problems"] = api.start_get(endpoint, thread_pool).response
+            row["smart_data"] = api.start_get(endpoint, thread_pool).response
 
 
-def parse_smart_problems(response: Row) -> SmartProblems:
+def parse_smart_data(response: Row) -> SmartData:
     """Parse a response of nodes/{node}/disks/smart.
 
     An ATA disk has `attributes`. For NVMe and SAS, Proxmox passes on smartctl's `text`.
@@ -87,7 +98,8 @@ def parse_smart_problems(response: Row) -> SmartProblems:
         raise ProxmoxError("smartctl could not read a disk")
     text = str(response.get("text"))
     counts = dict(re.findall(r"^(.+): +(\d+)$", text.replace(",", ""), re.MULTILINE))
-    for attribute in parse_rows(response.get("attributes")):
+    attributes = parse_rows(response.get("attributes"))
+    for attribute in attributes:
         if raw := RAW_COUNT.match(str(attribute.get("raw"))):
             counts[attribute.get("name")] = raw[0]
     high_counts = [
@@ -95,4 +107,27 @@ def parse_smart_problems(response: Row) -> SmartProblems:
         for name, (noun, minimum) in NOUN_AND_MINIMUM_BY_COUNTER.items()
         if (count := int(counts.get(name, 0))) >= minimum
     ]
-    return SmartProblems(tuple(high_counts), tuple(map(sanitize, WARNING_REASON.findall(text))))
+    return SmartData(
+        counts=tuple(high_counts),
+        warnings=tuple(map(sanitize, WARNING_REASON.findall(text))),
+        temperature=_parse_temperature(_find_temperature_reading(attributes, text)),
+    )
+
+
+def _find_temperature_reading(attributes: list[Row], text: str) -> str:
+    """Return the temperature as smartctl prints it, or "". Example: 30 (Min/Max 8/52)."""
+    raw_by_id = {
+        parse_int(attribute.get("id")): str(attribute.get("raw"))
+        for attribute in attributes
+        if "Temperature" in str(attribute.get("name"))  # some vendors use 190 for a counter
+    }
+    for attribute_id in TEMPERATURE_IDS:
+        if attribute_id in raw_by_id:
+            return raw_by_id[attribute_id]
+    line = TEMPERATURE_LINE.search(text)
+    return line[1] if line else ""
+
+
+def _parse_temperature(reading: str) -> int | None:
+    degrees = PLAUSIBLE_TEMPERATURE.match(reading)
+    return int(degrees[0]) if degrees and not CONSTANT_TEMPERATURE.match(reading) else None

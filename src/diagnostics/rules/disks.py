@@ -19,7 +19,7 @@ from ...cluster.disks.disks import (
     DiskGroup,
     DiskRow,
     fetch_disk_groups,
-    get_smart_problems,
+    get_smart_data,
     has_disk,
     is_certain_member,
     is_failing,
@@ -234,7 +234,7 @@ def _check_disk_outside_pools(disk: Disk, row: DiskRow, users: DiskUsers) -> Fin
 
 
 def _choose_severity(disk: Disk, row: DiskRow, is_used: bool) -> Severity:
-    if is_used and predicts_own_failure(disk, get_smart_problems(row)):
+    if is_used and predicts_own_failure(disk, get_smart_data(row)):
         return Severity.CRITICAL
     return Severity.WARNING
 
@@ -317,7 +317,7 @@ def fetch_disk_rows(context: RuleContext) -> list[tuple[str, DiskRow]]:
     failed = {node for node in nodes if reader.fetch_error(endpoint, node)}
     for node in reader.offline | {node for node in failed if reader.fetch_error(ZFS_POOLS, node)}:
         reader.invalidate(endpoint, node)
-    smart_queries = [row["smart_problems"] for _, row in rows if "smart_problems" in row]
+    smart_queries = [row["smart_data"] for _, row in rows if "smart_data" in row]
     wait_for_all(smart_queries, SMART_TIMEOUT)
     return rows
 
@@ -354,7 +354,7 @@ def _record_unknown_health(reader: ClusterReader, rows: list[tuple[str, DiskRow]
 
 
 def _record_unread_smart_attributes(reader: ClusterReader, node: str, row: DiskRow) -> None:
-    query = row.get("smart_problems")
+    query = row.get("smart_data")
     if query and not query.done():
         reader.gaps.add("SMART attributes", STILL_BEING_READ, node)
     elif query and isinstance(error := wait_for_result(query, 0), ProxmoxError):
@@ -373,11 +373,11 @@ def _describe_disk_problems(disk: Disk) -> str:
 
 def _advise_on_heat(disk: Disk, row: DiskRow) -> str:
     """Return the next step for a disk that may only be too hot, and otherwise ""."""
-    problems = get_smart_problems(row)
-    if problems and problems.is_only_heat:
+    smart = get_smart_data(row)
+    if smart and smart.is_only_heat:
         return "Check its cooling."
     # Heat alone can fail an NVMe disk's status.
-    if disk.type == "nvme" and disk.health == "FAILED!" and problems is None:
+    if disk.type == "nvme" and disk.health == "FAILED!" and smart is None:
         return "Check its temperature and errors with smartctl -a."
     return ""
 
