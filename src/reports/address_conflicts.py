@@ -25,6 +25,7 @@ from ..cluster.guests.config_search import (
     record_unchecked_guests,
 )
 from ..cluster.guests.machines import fetch_machines
+from ..cluster.nodes.reboot_impact import is_locked_at_boot
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated
@@ -38,6 +39,7 @@ class StartConflict(NamedTuple):
     machine: Machine
     holders: list[Machine]
     addresses: str
+    starts_at_boot: bool
 
     def describe_holders(self) -> str:
         verb = inflect(self.holders, "is", "are")
@@ -55,13 +57,21 @@ def fetch_address_conflicts(selection: Selection) -> Details:
         findings += _check_running_machines(fetch_machines_with_configs(selection.reader, running))
     for conflict in fetch_start_conflicts(selection):
         if conflict.machine.vm_id in selection.shown_ids:
-            name = conflict.machine.short
-            text = (
-                f"Starting {name} would cause an address conflict: {conflict.describe_holders()}. "
-                f"Ask the user before starting {name}."
-            )
-            findings.append(Finding(Severity.NOTICE, text))
+            findings.append(Finding(Severity.NOTICE, _describe_start_conflict(conflict)))
     return Details(findings=findings)
+
+
+def _describe_start_conflict(conflict: StartConflict) -> str:
+    machine = conflict.machine
+    text = (
+        f"Starting {machine.short} would cause an address conflict: {conflict.describe_holders()}. "
+        f"Ask the user before starting {machine.short}."
+    )
+    if conflict.starts_at_boot and not (machine.managed or is_locked_at_boot(machine)):
+        text += (
+            f" Start at boot is on, so the next boot of {machine.node} can cause the conflict too."
+        )
+    return text
 
 
 def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
@@ -167,7 +177,7 @@ def _find_conflicts(
 ) -> list[StartConflict]:
     groups = group_by(running, lambda pair: _describe_shared_addresses(config, pair[1]))
     return [
-        StartConflict(machine, [guest for guest, _ in group], addresses)
+        StartConflict(machine, [guest for guest, _ in group], addresses, config.starts_at_boot)
         for addresses, group in groups.items()
         if addresses
     ]

@@ -256,6 +256,23 @@ def test_a_locked_machine_causes_no_conflict_at_boot(ask):
     advice = " ".join(list_section(answer, "If pve3 is rebooted"))
     assert "will stay stopped because of a lock" in advice
     assert "conflict" not in advice
+    (notice,) = list_conflicts(answer)
+    assert "boot" not in notice
+
+
+@pytest.mark.parametrize(
+    ("onboot", "ha_state", "starts_at_boot"),
+    [(1, None, True), (0, None, False), (1, "stopped", False), (1, "ignored", True)],
+)
+def test_the_notice_says_whether_a_boot_can_cause_the_conflict(
+    look_up, onboot, ha_state, starts_at_boot
+):
+    copy = set_vm(401, "erp-test", "stopped", "pve3", onboot=onboot)
+    answer = look_up(*ERP, *copy, set_resource("qemu/401", hastate=ha_state), name="401")
+    (notice,) = list_conflicts(answer)
+    _, addition = notice.split("Ask the user before starting VM 401 (erp-test).")
+    at_boot = " Start at boot is on, so the next boot of pve3 can cause the conflict too."
+    assert addition == (at_boot if starts_at_boot else "")
 
 
 def test_a_cut_search_for_a_mac_address_is_no_gap(look_up):

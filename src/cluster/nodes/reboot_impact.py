@@ -121,8 +121,7 @@ def fetch_reboot_predictions(
         unknowns = list(_iter_unknowns(machine, config, trouble)) if config and machine.runs else []
         if machine.trouble:
             yield Prediction(RebootOutcome.LOSES_POWER, machine)
-        # Before a node starts its machines, Proxmox removes the locks of backups.
-        if onboot and machine.lock_without_task and machine.lock != "backup":
+        if onboot and is_locked_at_boot(machine):
             yield Prediction(RebootOutcome.IS_LOCKED, machine)
         elif machine.managed:
             if machine.runs and obstacle:
@@ -140,6 +139,11 @@ def fetch_reboot_predictions(
             yield Prediction(RebootOutcome.STARTS_FROM_UNKNOWN, machine)
         elif outcome := OUTCOME_BY_RUNNING_AND_ONBOOT.get((machine.runs, onboot)):
             yield Prediction(outcome, machine)
+
+
+def is_locked_at_boot(machine: Machine) -> bool:
+    """Before a node starts its machines, Proxmox removes the locks of backups, but no others."""
+    return bool(machine.lock_without_task) and machine.lock != "backup"
 
 
 def _fetch_obstacle(
