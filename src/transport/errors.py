@@ -64,8 +64,8 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
         CONNECT_ERRORS,
         "the host is unreachable",
         (
-            "Check the node, the network and PROXMOX_URL, which can list several nodes. "
-            f"{PORT_ADVICE} On macOS, allow the MCP client under Privacy & Security > Local "
+            "Check the node, the network, any firewall, and PROXMOX_URL, which can list several "
+            f"nodes. {PORT_ADVICE} On macOS, allow the MCP client under Privacy & Security > Local "
             "Network."
         ),
     ),
