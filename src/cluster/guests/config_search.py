@@ -76,7 +76,7 @@ def fetch_configs_in_rounds(
 def fetch_configs_in_pairs(
     reader: ClusterReader, guests: list[Machine], subject: str
 ) -> GuestConfigs:
-    """Send two requests per node at a time, so that none times out in the node's queue.
+    """Send two requests per node at a time, to leave room in the node's queue for other rules.
 
     If the call runs out of time or a node does not respond, the rest is a gap about `subject`.
     """
@@ -99,8 +99,10 @@ def _request_in_pairs(reader: ClusterReader, guests: list[Machine]) -> None:
     for index in range(0, len(guests), MAX_CONCURRENT_REQUESTS):
         pair = guests[index : index + MAX_CONCURRENT_REQUESTS]
         responses = reader.fetch_many({guest.vm_id: build_config_endpoint(guest) for guest in pair})
+        # Once the node has responded, a timeout is more likely due to the wait in its queue.
+        is_node_silent = index == 0 and all(map(_is_unanswered, responses.values()))
         is_late = reader.is_out_of_time and reader.elapsed > earliest_end
-        if is_late or all(map(_is_unanswered, responses.values())):
+        if is_node_silent or is_late:
             return
 
 

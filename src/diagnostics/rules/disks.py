@@ -13,6 +13,7 @@ from ...cluster.ceph.storages import fetch_ceph_storages
 from ...cluster.disks.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
+    VOLUME_GROUPS,
     WORN_OUT_RATIO,
     ZFS_POOL,
     ZFS_POOLS,
@@ -110,8 +111,11 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
         node_disks = [other for node, other in rows if node == disk.node]
+        is_ceph_disk = bool(describe_ceph_role(row))
+        if not is_ceph_disk:  # the search for its guests can use up the call's time
+            reader.prefetch(VOLUME_GROUPS, nodes=[disk.node])
         users = _fetch_users(context, disk.node, row, node_disks)
-        if describe_ceph_role(row):
+        if is_ceph_disk:
             finding = _check_ceph_disk(context, disk, row, users)
         elif users.machines and not _probe_used_by_node(reader, disk.node, row, users):
             finding = _check_disk_of_guests(reader, disk, row, users)

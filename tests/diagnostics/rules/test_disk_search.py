@@ -124,6 +124,21 @@ def test_the_vms_that_the_search_has_no_time_for_are_a_gap(start_cluster):
     assert cluster.clock.now < 11
 
 
+def test_a_failing_disk_is_traced_although_the_search_uses_up_the_time(start_cluster):
+    group = {"name": "pve", "children": [{"name": "/dev/sda3", "leaf": 1}]}
+    start_cluster(
+        LAN,
+        *add_vms(),
+        *(delay_response(build_config_path(vm_id), 1) for vm_id in VM_IDS),
+        set_disk_list(build_ssd_row("/dev/sda", "SSD1", health="FAILED!")),
+        set_response("/nodes/pve1/disks/lvm", {"children": [group]}),
+        delay_response("/nodes/pve1/disks/lvm", 2),
+    )
+    text = read_overview()
+    assert SKIPPED in text
+    assert 'It is used for volume group "pve"' in text
+
+
 def test_the_search_runs_after_another_node_has_used_up_the_time(start_cluster):
     hangs = (delay_response(f"/nodes/pve2/disks/{name}", 60) for name in ("zfs", "lvmthin", "list"))
     cluster = start_cluster(LAN, *add_vms(), LAST_VM_HAS_LOST_A_DISK, *hangs)
@@ -150,8 +165,9 @@ def test_the_search_ends_when_the_node_does_not_respond(start_cluster, read, is_
     [
         [delay_response(build_config_path(1000), 60)],
         [set_response(build_config_path(vm_id), None, 500) for vm_id in (1000, 1001)],
+        [delay_response(build_config_path(vm_id), 3.5) for vm_id in (1004, 1005)],
     ],
-    ids=["one hangs", "two have just been migrated"],
+    ids=["one hangs", "two have just been migrated", "a later pair times out"],
 )
 def test_the_search_goes_on_while_the_node_responds(start_cluster, faults):
     start_cluster(LAN, *add_vms(), LAST_VM_HAS_LOST_A_DISK, *faults)
