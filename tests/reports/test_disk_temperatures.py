@@ -77,6 +77,11 @@ SMART_DATA_AND_DEGREES = {
     "a counter as 190": (set_attributes(build_attribute(190, "12", "SATA_Error_Ct")), None),
     "at its maximum": (set_attributes(build_attribute(194, "71 (Min/Max 8/71)")), 71),
     "at its minimum": (set_attributes(build_attribute(194, "21 (Min/Max 21/30)")), 21),
+    "a minimum that begins the maximum": (
+        set_attributes(build_attribute(194, "4 (Min/Max 4/45)")),
+        4,
+    ),
+    "SAS with only a limit": (set_text("Drive Trip Temperature:        85 C"), None),
     "no attributes": (set_attributes(), None),
 }
 

@@ -174,3 +174,23 @@ def test_the_search_goes_on_while_the_node_responds(start_cluster, faults):
     text = read_overview()
     assert LOST_DISK in text
     assert SKIPPED not in text
+
+
+def test_a_silent_node_does_not_end_the_search_of_another(start_cluster):
+    start_cluster(
+        LAN,
+        set_response("/cluster/backup", []),
+        *(delay_response(build_config_path(vm_id), 60) for vm_id in range(100, 113)),
+        set_disk_list(build_ssd_row("/dev/sda", "SSD2"), node="pve2"),
+        set_response("/nodes/pve2/qemu/300/config?current=1", {"scsi1": "/dev/sdz"}),
+    )
+    text = read_overview()
+    assert SKIPPED in text
+    assert "does not list a disk that is passed through to VM 300" in text
+
+
+def test_a_failing_osd_needs_no_query_of_the_volume_groups(start_cluster):
+    osd = build_ssd_row("/dev/sda", "SSD1", health="FAILED!", osdid=0)
+    cluster = start_cluster(LAN, set_disk_list(osd))
+    assert "It is used for Ceph OSD 0" in read_overview()
+    assert not cluster.requests_to("/nodes/pve1/disks/lvm")
