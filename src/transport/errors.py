@@ -196,6 +196,11 @@ def is_timeout(error: object) -> bool:
     return isinstance(error, ProxmoxError) and error.lost
 
 
+def is_unanswered(error: object) -> bool:
+    """Whether a request timed out, or could not be forwarded to its node (HTTP 595 and above)."""
+    return isinstance(error, ProxmoxError) and (error.lost or error.status >= 595)
+
+
 def is_dropped(error: object) -> bool:
     """Whether a connection broke, to us or behind a proxy. That is no sign of a hang."""
     if not isinstance(error, ProxmoxError):

@@ -1,7 +1,8 @@
 """A bounded search through the configurations of guests that the answer is not about."""
 
-from ...models import Machine, ProxmoxError
+from ...models import Machine
 from ...text.formatting import group_by
+from ...transport.errors import is_unanswered
 from ...transport.reader import GRACE_TIMEOUT, ClusterReader
 from ...transport.throttle import MAX_CONCURRENT_REQUESTS
 from .config import (
@@ -78,7 +79,8 @@ def fetch_configs_in_pairs(
 ) -> GuestConfigs:
     """Send two requests per node at a time, to leave room in the node's queue for other rules.
 
-    If the call runs out of time or a node does not respond, the rest is a gap about `subject`.
+    The search of a node ends if the call runs out of time, or if its first two requests get no
+    response. The remaining guests are a gap about `subject`.
     """
     queues = group_by(guests, lambda guest: guest.node).values()
     workers = [reader.api.submit(_request_in_pairs, reader, queue) for queue in queues]
@@ -100,14 +102,10 @@ def _request_in_pairs(reader: ClusterReader, guests: list[Machine]) -> None:
         pair = guests[index : index + MAX_CONCURRENT_REQUESTS]
         responses = reader.fetch_many({guest.vm_id: build_config_endpoint(guest) for guest in pair})
         # Once the node has responded, a timeout is more likely due to the wait in its queue.
-        is_node_silent = index == 0 and all(map(_is_unanswered, responses.values()))
+        is_node_silent = index == 0 and all(map(is_unanswered, responses.values()))
         is_late = reader.is_out_of_time and reader.elapsed > earliest_end
         if is_node_silent or is_late:
             return
-
-
-def _is_unanswered(response: object) -> bool:
-    return isinstance(response, ProxmoxError) and (response.lost or response.status >= 595)
 
 
 def record_unchecked_guests(

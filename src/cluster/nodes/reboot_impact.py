@@ -142,7 +142,8 @@ def fetch_reboot_predictions(
 
 
 def is_locked_at_boot(machine: Machine) -> bool:
-    """Before a node starts its machines, Proxmox removes the locks of backups, but no others."""
+    """Whether a lock would keep a machine from starting at its node's next boot."""
+    # Before a node starts its machines, Proxmox removes the locks of backups.
     return bool(machine.lock_without_task) and machine.lock != "backup"
 
 

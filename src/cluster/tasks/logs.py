@@ -7,6 +7,7 @@ from typing import TypeVar
 from ...models import ProxmoxError
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.errors import is_unanswered
 from ...transport.reader import ClusterReader
 from .log_details import LOG_HEAD_LINES, LogDetails, parse_log_details
 from .task import Task, parse_log_lines
@@ -46,7 +47,7 @@ def fetch_log_details(reader: ClusterReader, tasks: Iterable[Task]) -> list[LogD
 def probe_log_details_lost(reader: ClusterReader, task: Task) -> bool:
     """Whether the request of `fetch_log_details` got no response from the task's node."""
     error = reader.fetch_error(build_log_endpoint(task, parse_log_lines, LOG_HEAD_LINES))
-    return bool(error and (error.lost or error.status >= 595))
+    return is_unanswered(error)
 
 
 def fetch_vzdump_logs(
