@@ -197,7 +197,8 @@ def is_timeout(error: object) -> bool:
 
 
 def is_unanswered(error: object) -> bool:
-    """Whether a request timed out, or could not be forwarded to its node (HTTP 595 and above)."""
+    """Whether a request got no response from its node: it was lost, withheld or not forwarded."""
+    # HTTP 595 and above mean that pveproxy could not forward the request.
     return isinstance(error, ProxmoxError) and (error.lost or error.status >= 595)
 
 

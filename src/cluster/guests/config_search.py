@@ -79,8 +79,8 @@ def fetch_configs_in_pairs(
 ) -> GuestConfigs:
     """Send two requests per node at a time, to leave room in the node's queue for other rules.
 
-    The search of a node ends if the call runs out of time, or if its first two requests get no
-    response. The remaining guests are a gap about `subject`.
+    The search of a node ends if the call runs out of time, or if the first two requests to that
+    node get no response. The remaining guests are a gap about `subject`.
     """
     queues = group_by(guests, lambda guest: guest.node).values()
     workers = [reader.api.submit(_request_in_pairs, reader, queue) for queue in queues]

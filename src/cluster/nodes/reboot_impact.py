@@ -142,8 +142,8 @@ def fetch_reboot_predictions(
 
 
 def is_locked_at_boot(machine: Machine) -> bool:
-    """Whether a lock would keep a machine from starting at its node's next boot."""
-    # Before a node starts its machines, Proxmox removes the locks of backups.
+    """Whether a stale lock would keep a machine from starting at its node's next boot."""
+    # Before a node starts its machines, Proxmox removes the locks of backups, but no others.
     return bool(machine.lock_without_task) and machine.lock != "backup"
 
 
