@@ -54,6 +54,21 @@ SMART_DATA_AND_DEGREES = {
     ),
     "Team SSD": (set_attributes(build_attribute(231, "99")), None),
     "PNY CS900": (set_attributes(build_attribute(194, "33 (Min/Max 33/33)")), None),
+    "Intenso": (set_attributes(build_attribute(194, "40", normalized=100, threshold=50)), None),
+    "FORESEE": (set_attributes(build_attribute(194, "48", normalized=100, threshold=10)), None),
+    "TAMMUZ": (set_attributes(build_attribute(194, "31", normalized=100, threshold=50)), 31),
+    "40 with another threshold": (
+        set_attributes(build_attribute(194, "40", normalized=100, threshold=10)),
+        40,
+    ),
+    "48 with another normalized value": (
+        set_attributes(build_attribute(194, "48", normalized=52, threshold=10)),
+        48,
+    ),
+    "40 with its extremes": (
+        set_attributes(build_attribute(194, "40 (Min/Max 21/45)", normalized=100, threshold=50)),
+        40,
+    ),
     "Corsair Force 3": (set_attributes(build_attribute(194, "128 (0 127 0 129 0)")), None),
     "Samsung 970 EVO": (
         set_text(
@@ -96,6 +111,17 @@ def test_a_row_has_a_plausible_temperature_as_a_fact_or_else_none(ask, name):
     assert f"SMART PASSED, 0% worn{temperature}; holds LVM data" in answer.text
     assert not list_section(answer, "Problems")
     assert not list_section(answer, "Not checked")
+
+
+@pytest.mark.parametrize(("raw", "threshold"), [("40", 50), ("48", 10)])
+def test_a_counter_with_the_values_of_a_constant_temperature_still_counts(ask, raw, threshold):
+    values = {"normalized": 100, "threshold": threshold}
+    attributes = set_attributes(
+        build_attribute(194, raw, **values),
+        build_attribute(197, raw, "Current_Pending_Sector", **values),
+    )
+    (disk,) = ask(ONE_DISK, attributes, tool="list_storage").data["disks"]
+    assert (disk["temperature"], disk["smart_problems"]) == (None, [f"{raw} pending sectors"])
 
 
 def test_a_disk_whose_attributes_are_late_has_no_temperature(ask):

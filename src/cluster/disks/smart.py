@@ -42,6 +42,9 @@ TEMPERATURE_LINE = re.compile(r"^(?:Current Drive )?Temperature: +(.*)", re.MULT
 # 1 to 99 degrees Celsius. A disk without a sensor can report 0, -1 or 128.
 PLAUSIBLE_TEMPERATURE = re.compile(r"[1-9]\d?\b")
 CONSTANT_TEMPERATURE = re.compile(r"(\d+) \(Min/Max \1/\1\b")  # Example: 33 (Min/Max 33/33)
+# Two common SSD firmwares always report 40 or 48. Each is recognised by the attribute's normalized
+# value, threshold and raw value. A disk with a sensor rarely has the same three values.
+CONSTANT_TEMPERATURE_ATTRIBUTES = ((100, 50, "40"), (100, 10, "48"))
 
 
 class SmartData(NamedTuple):
@@ -115,19 +118,28 @@ def parse_smart_data(response: Row) -> SmartData:
 
 
 def _find_temperature_reading(attributes: list[Row], text: str) -> str:
-    """Return the temperature as smartctl prints it, or "". Example: 30 (Min/Max 8/52)."""
-    raw_by_id = {
-        parse_int(attribute.get("id")): str(attribute.get("raw"))
+    """Return the temperature as smartctl prints it, or "" if it is missing or a constant.
+
+    Example: 30 (Min/Max 8/52)
+    """
+    attributes_by_id = {
+        parse_int(attribute.get("id")): attribute
         for attribute in attributes
         if "Temperature" in str(attribute.get("name"))  # some vendors use 190 for a counter
     }
     for attribute_id in TEMPERATURE_IDS:
-        if attribute_id in raw_by_id:
-            return raw_by_id[attribute_id]
+        if attribute := attributes_by_id.get(attribute_id):
+            return "" if _is_constant_temperature(attribute) else str(attribute.get("raw"))
     line = TEMPERATURE_LINE.search(text)
     return line[1] if line else ""
 
 
+def _is_constant_temperature(attribute: Row) -> bool:
+    raw = str(attribute.get("raw"))
+    values = (parse_int(attribute.get("normalized")), parse_int(attribute.get("threshold")), raw)
+    return values in CONSTANT_TEMPERATURE_ATTRIBUTES or bool(CONSTANT_TEMPERATURE.match(raw))
+
+
 def _parse_temperature(reading: str) -> int | None:
     degrees = PLAUSIBLE_TEMPERATURE.match(reading)
-    return int(degrees[0]) if degrees and not CONSTANT_TEMPERATURE.match(reading) else None
+    return int(degrees[0]) if degrees else None
