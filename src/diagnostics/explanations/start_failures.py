@@ -57,6 +57,7 @@ REJECTED_DEVICE_PATTERN = re.compile(
     f"{DEVICE_PATH} is not a device|Device {DEVICE_PATH} does not exist|"
     f"Error accessing device {DEVICE_PATH}"
 )
+MISSING_NVIDIA_DEVICE_PATTERN = re.compile(r"Device /dev/nvidia\S* does not exist")
 MISSING_BRIDGE_PATTERN = re.compile(r"bridge '[^']+' does not exist")
 MISSING_BRIDGE_ADVICE = (
     "Check the bridge in the machine's network settings against the node's System > Network page."
@@ -133,7 +134,7 @@ def explain_shared_start_error(
         volumes = _explain_affected_volumes(reader, single, reason)
         return join_present(volumes, _advise_on_content_type(content_type), separator=" ")
     if containers and (device := REJECTED_DEVICE_PATTERN.search(reason)):
-        return _explain_rejected_device(reader, single, node, join_present(*device.groups()))
+        return _explain_rejected_device(reader, single, node, device)
     if containers and LXC_FAILURE_PATTERN.search(reason):
         return _explain_lxc_failure(reader, containers, reason)
     if not containers and VAGUE_QEMU_ERROR.search(reason):
@@ -194,15 +195,23 @@ def _describe_mounted_storages(states: StorageStates) -> str:
 
 
 def _explain_rejected_device(
-    reader: ClusterReader, machine: Machine | None, node: str, path: str
+    reader: ClusterReader, machine: Machine | None, node: str, error: re.Match[str]
 ) -> str:
+    path = join_present(*error.groups())
     config = fetch_config(reader, machine) if machine else None
     owner = "the" if machine else "each"
     option = config.device_options.get(path) if config else None
+    path_check = f"check the path on {owner} container's Resources page"
+    advice = f"Run ls -ld {path} on {node}, and {path_check}."
+    if MISSING_NVIDIA_DEVICE_PATTERN.match(error[0]):
+        advice = (
+            "One possible cause is that the node's NVIDIA driver was not loaded, as after a kernel "
+            f"update. Run nvidia-smi on {node}. If that works, run ls -ld {path}, because some "
+            "devices appear only once the driver has been used. If the device is still missing, "
+            f"{path_check}."
+        )
     return join_present(
-        option and f"The container's option {option} requires this device.",
-        f"Run ls -ld {path} on {node}, and check the path on {owner} container's Resources page.",
-        separator=" ",
+        option and f"The container's option {option} requires this device.", advice, separator=" "
     )
 
 

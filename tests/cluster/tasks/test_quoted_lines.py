@@ -173,6 +173,8 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
         ("Device {} does not exist", "/dev/net/tun", "dev0"),
         ("Error accessing device {}", "/dev/dri/renderD128", "dev1"),
         ("Device {} does not exist", "/dev/dri/card1", None),  # the option was changed since
+        ("{} is not a device", "/dev/nvidia0", None),
+        ("Error accessing device {}", "/dev/nvidia0", None),
     ],
 )
 def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, option):
@@ -191,6 +193,27 @@ def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, op
         text = run_scenario(scenario, monkeypatch, expect)[0].text
         assert f"Run ls -ld {path} on pve1, and check the path" in text
         assert [name for name in options if name in text] == ([option] if option else [])
+        assert "NVIDIA" not in text
+
+
+@pytest.mark.parametrize(
+    "path", ["/dev/nvidia0", "/dev/nvidia-uvm", "/dev/nvidia-caps/nvidia-cap1"]
+)
+def test_a_missing_nvidia_device_points_to_the_driver_first(monkeypatch, path):
+    error = f"Device {path} does not exist"
+    failure = add_failed_task("vzstart", 204, error, "")
+    for scenario in (
+        build_power_action_scenario("ct-start-fails", "start_machine", "", error),
+        healthy_scenario("", "list_machines", failure, name="204"),
+        infrastructure_scenario("", failure),
+    ):
+        expect = expect_error_if(scenario.tool == "start_machine")
+        assert (
+            "One possible cause is that the node's NVIDIA driver was not loaded, as after a kernel "
+            f"update. Run nvidia-smi on pve1. If that works, run ls -ld {path}, because some "
+            "devices appear only once the driver has been used. If the device is still missing, "
+            "check the path on the container's Resources page."
+        ) in run_scenario(scenario, monkeypatch, expect)[0].text
 
 
 def test_only_the_end_of_a_long_hook_script_output_is_quoted(monkeypatch: Patch) -> None:
