@@ -48,6 +48,13 @@ MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut of
 # `fork_worker` in pve-common lets the task run, and only then adds it to the node's task list. No
 # other step after that point can fail the request. Its errors name the list or the list's lock.
 TASK_LIST_ERROR = re.compile(r"/var/log/pve/tasks/(active|\.active\.lock)")
+# Any other error about this folder concerns the task's log, which is created before the task runs.
+TASK_LOG_FOLDER = "/var/log/pve/tasks/"
+# The shell in the web interface is a task too, so it does not open then.
+TASK_LOG_ADVICE = (
+    "Node {node} cannot write its task logs. Log in to it over SSH or at its console, and run "
+    "df -h /var/log and dmesg."
+)
 # Before Proxmox VE 8.3, an error's message is only in the reason phrase, which a proxy may replace.
 REPLACED_REASONS = ("", "Internal Server Error")
 
@@ -244,6 +251,8 @@ def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxErro
     else:
         cause = f"Proxmox did not carry out the {request}. {error.cause}"
         advice = error.advice or advise_checking_later(machine.vm_id)
+        if TASK_LOG_FOLDER in error.detail:
+            advice = TASK_LOG_ADVICE.format(node=machine.node)
         return ProxmoxError(cause, advice, error.status)
     cause = f"{event}, so the outcome is unknown: Proxmox may still carry it out. {error.cause}"
     return ProxmoxError(cause, advice, error.status, lost=True)

@@ -1,4 +1,4 @@
-"""Test the errors that Proxmox raises after it has started the task of a power action."""
+"""Test the errors that Proxmox raises if it cannot record the task of a power action."""
 
 import pytest
 
@@ -61,3 +61,25 @@ def test_only_an_error_about_the_task_list_follows_the_start(monkeypatch, reason
     assert ("the outcome is unknown" in text) is has_begun
     assert text.startswith("Proxmox did not carry out the start") is not has_begun
     assert "root disk" not in text
+
+
+@pytest.mark.parametrize("words", ["output file", "file"], ids=["before 9.0.12", "since 9.0.12"])
+@pytest.mark.parametrize(
+    "cause", ["Read-only file system", "No space left on device", "No such file or directory"]
+)
+def test_a_node_that_cannot_create_the_task_log_gets_a_check_instead_of_a_retry(
+    monkeypatch, words, cause
+):
+    path = "/var/log/pve/tasks/B/UPID:pve:000027A6:000519D1:6B3179DB:qmstart:102:mcp@pve!mcp-token:"
+    reason = f"starting worker failed: unable to create {words} '{path}' - {cause}"
+    text = start_vm(monkeypatch, reason=reason)
+    assert text.startswith("Proxmox did not carry out the start")
+    assert text.endswith(
+        f'{cause}". Node pve cannot write its task logs. Log in to it over SSH or at its console, '
+        "and run df -h /var/log and dmesg."
+    )
+
+
+def test_another_error_of_the_worker_keeps_the_general_advice(monkeypatch):
+    text = start_vm(monkeypatch, reason="got no worker upid - start worker failed")
+    assert "Try again in a minute" in text
