@@ -46,6 +46,12 @@ from .running_backups import check_running_backups
 SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
 LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
 LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
+# Unlike a stale lock, this one must stay: a start resumes the VM and removes it.
+HIBERNATION_ERROR = "VM is locked (suspended)"
+HIBERNATION_EXPLANATION = (
+    "The lock means that {subject} hibernated when the backup failed. Proxmox cannot back up a "
+    "hibernated VM until a start resumes it."
+)
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
 IO_ERROR_ADVICE = (
     "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
@@ -154,6 +160,9 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+    if HIBERNATION_ERROR in first.last.error:
+        subject = inflect(group, "the VM was", "the VMs were")
+        return f"{text} {HIBERNATION_EXPLANATION.format(subject=subject)}"
     if TMPDIR_ERROR.search(first.last.error):
         return f"{text} {TMPDIR_EXPLANATION}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text

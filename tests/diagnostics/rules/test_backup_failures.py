@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.overrides import set_machine
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import remove_tasks
@@ -44,6 +45,29 @@ def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(
         name=name,
     )
     assert (error in answer.text) is is_concerned
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "101"}], ids=str)
+@pytest.mark.parametrize(
+    "state", [{"lock": "suspended"}, {"status": "running"}], ids=["hibernated", "resumed"]
+)
+def test_the_lock_of_a_hibernated_vm_is_explained(ask, state, call):
+    failure = add_backup_task(NOW - HOUR, 101, _101="VM is locked (suspended)")
+    answer = ask(failure, set_machine("qemu/101", **state), **call)
+    for form in (answer.text, str(answer.data)):
+        assert (
+            "The lock means that the VM was hibernated when the backup failed. Proxmox cannot back "
+            "up a hibernated VM until a start resumes it."
+        ) in form
+        assert "qm unlock" not in form
+
+
+@pytest.mark.parametrize("lock", ["suspending", "snapshot"])
+def test_another_lock_is_not_taken_for_hibernation(ask, lock):
+    error = f"VM is locked ({lock})"
+    (warning,) = ask(add_backup_task(NOW - HOUR, 100, _100=error)).data["attention"]
+    assert error in warning
+    assert "hibernated" not in warning
 
 
 def fail_rsync(days_ago, reason="No space left on device (28)"):
