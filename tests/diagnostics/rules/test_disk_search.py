@@ -189,6 +189,19 @@ def test_a_silent_node_does_not_end_the_search_of_another(start_cluster):
     assert "does not list a disk that is passed through to VM 300" in text
 
 
+def test_the_nodes_are_searched_at_the_same_time(start_cluster):
+    paths = build_config_path(100), "/nodes/pve2/qemu/300/config?current=1"
+    cluster = start_cluster(
+        LAN,
+        set_response("/cluster/backup", []),
+        set_disk_list(build_ssd_row("/dev/sda", "SSD2"), node="pve2"),
+        *(delay_response(path, 1) for path in paths),
+    )
+    read_storage_notes()
+    (first,), (second,) = (cluster.requests_to(path.partition("?")[0]) for path in paths)
+    assert max(first.sent, second.sent) < min(first.answered, second.answered)
+
+
 def test_a_failing_osd_needs_no_query_of_the_volume_groups(start_cluster):
     osd = build_ssd_row("/dev/sda", "SSD1", health="FAILED!", osdid=0)
     cluster = start_cluster(LAN, set_disk_list(osd))
