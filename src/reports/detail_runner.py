@@ -26,6 +26,7 @@ from .address_conflicts import fetch_address_conflicts
 from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .frozen_vms import fetch_frozen_vms
+from .guest_settings import fetch_guest_settings
 from .machine_notes import fetch_machine_notes
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot.advice import (
@@ -49,6 +50,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_guest_details,
     fetch_mount_point_details,
     machine_details.fetch_config_details,
+    fetch_guest_settings,
     fetch_machine_notes,
     machine_details.fetch_replication_details,
     machine_details.fetch_pending_changes,

@@ -65,6 +65,9 @@ class MachineFields(TypedDict, total=False):
     notes_cut: bool
     architecture: str | None
     passed_through_disks: tuple[str, ...]
+    unused_disks: tuple[str, ...]
+    ip_settings: str | None
+    cpu_type: str | None
 
 
 @dataclass(kw_only=True)

@@ -24,7 +24,7 @@ METRIC = re.compile(
 )
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
 # Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
-DETAIL = re.compile(r"(?!CPU|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")
+DETAIL = re.compile(r"(?!CPU cores|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")
 SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title

@@ -104,6 +104,8 @@ def _format_detail_lines(machine: Machine, period: Period | None) -> list[str]:
     """Return the lines that follow a machine's row in a short list."""
     details = (f"{label}: {text}" for label, text in _format_details(machine).items() if text)
     lines = [*_format_remarks(machine), "; ".join(details)]
+    if machine.ip_settings:
+        lines.append(f"IP settings: {machine.ip_settings}")
     if machine.usage and period:
         parts = format_usage(machine.usage, period), format_running_share(machine.usage)
         lines.append(f"Usage: {join_present(*parts, separator='; ')}")
@@ -117,12 +119,14 @@ def _format_details(machine: Machine) -> dict[str, str]:
     return {
         "OS type": machine.os_type or "",
         "Architecture": machine.architecture or "",
+        "CPU type": machine.cpu_type or "",
         "Privileged": "yes" if machine.privileged else "",
         "IP": ", ".join(machine.addresses) + more_addresses,
         "Configured IP": ", ".join(machine.configured_addresses),
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
         "Volumes": ", ".join(machine.volumes),
+        "Unused disks": ", ".join(machine.unused_disks),
         "Disks passed through": ", ".join(disks),
         "Devices": ", ".join(machine.devices),
         "Start at boot": _format_start_at_boot(machine),

@@ -115,15 +115,26 @@ class BindMount(NamedTuple):
     path: str  # on the node
 
 
+class IpSettings(NamedTuple):
+    """The IPv4 or IPv6 settings of a network device, as configured. A missing one is ""."""
+
+    address: str  # with its prefix, or dhcp, auto (only IPv6) or manual
+    gateway: str
+
+
 class Interface(NamedTuple):
     """A guest's network device."""
 
+    name: str  # inside a container, or else the option. Examples: eth0, net0
     network: str  # the bridge and the VLAN, or "" without a bridge. Example: vmbr0 VLAN 20
     trunks: str  # the tagged VLANs. Example: 30;40
     is_link_down: bool
     mac_address: str
     ip_addresses: tuple[str, ...]  # only static ones
     has_static_address: bool  # for IPv4, or for IPv6 if it has no IPv4
+    ipv4: IpSettings
+    ipv6: IpSettings
+    is_host_managed: bool  # the node applies the IP settings, instead of the container
 
     @property
     def is_connected(self) -> bool:
@@ -163,7 +174,9 @@ class GuestConfig(NamedTuple):
     passed_through_disks: list[Device]  # including the shared ones
     starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
     interfaces: list[Interface]
+    name_servers: list[str]
     has_snapshots: bool
+    cpu_type: str  # of a VM, without its flags, or "" if not set
     cpu_limit: float  # in cores, 0 if unlimited
     has_kvm_disabled: bool
     bind_mounts: list[BindMount]
@@ -201,6 +214,10 @@ class GuestConfig(NamedTuple):
     @property
     def disks(self) -> list[Volume]:
         return [volume for volume in self.volumes if volume.kind is VolumeKind.DISK]
+
+    @property
+    def unused_disks(self) -> list[Volume]:
+        return [volume for volume in self.volumes if volume.kind is VolumeKind.UNUSED]
 
     @property
     def required_storages(self) -> set[str]:
@@ -268,13 +285,16 @@ def parse_config(config: Row) -> GuestConfig:
     lxc_mounts = _parse_lxc_mounts(config)
     devices = [*filter(None, map(_parse_device, resources)), *lxc_mounts]
     startup = _parse_properties(config.get("startup") or "")
+    cpu = _parse_properties(config.get("cpu") or "")
     return GuestConfig(
         volumes=[_parse_volume(resource) for resource in resources if resource.is_volume],
         devices=[device for device in devices if not device.is_shared],
         passed_through_disks=[device for device in devices if device.kind is DeviceKind.DISK],
         starts_at_boot=parse_bool(config.get("onboot")),
         interfaces=_parse_interfaces(config),
+        name_servers=re.findall(r"[^\s,;]+", sanitize(config.get("nameserver") or "")),
         has_snapshots="parent" in config,
+        cpu_type=sanitize(cpu.get("cputype", cpu.get("", "")), MAX_VALUE_CHARS),
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         has_kvm_disabled=parse_int(config.get("kvm")) == 0,
         bind_mounts=_parse_bind_mounts(config, lxc_mounts),
@@ -382,25 +402,38 @@ def _parse_interfaces(config: Row) -> list[Interface]:
     numbers = {match[2] for option in config if (match := INTERFACE_OPTION.fullmatch(option))}
     return [
         _parse_interface(
+            f"net{number}",
             _parse_properties(config.get(f"net{number}", ""))
-            | _parse_properties(config.get(f"ipconfig{number}", ""))
+            | _parse_properties(config.get(f"ipconfig{number}", "")),
         )
         for number in sorted(numbers)
     ]
 
 
-def _parse_interface(properties: Properties) -> Interface:
+def _parse_interface(option: str, properties: Properties) -> Interface:
     network = join_present(properties.get("bridge"), properties.get("tag"), separator=" VLAN ")
     ip_addresses = (parse_ip(properties.get(key)) for key in ("ip", "ip6"))
     # The key of a VM's MAC address is the model of its network device.
     mac_address = next((text for text in properties.values() if MAC_ADDRESS.fullmatch(text)), "")
     return Interface(
+        name=sanitize(properties.get("name", option), MAX_VALUE_CHARS),
         network=sanitize(network, MAX_VALUE_CHARS) if "bridge" in properties else "",
         trunks=sanitize(properties.get("trunks", ""), MAX_VALUE_CHARS),
         is_link_down=parse_bool(properties.get("link_down")),
         mac_address=mac_address.upper(),
         ip_addresses=tuple(filter(None, ip_addresses)),
         has_static_address=bool(parse_ip(properties.get("ip", properties.get("ip6")))),
+        ipv4=_parse_ip_settings(properties, "ip", "gw"),
+        ipv6=_parse_ip_settings(properties, "ip6", "gw6"),
+        is_host_managed=parse_bool(properties.get("host-managed")),
+    )
+
+
+def _parse_ip_settings(properties: Properties, address_key: str, gateway_key: str) -> IpSettings:
+    """Unlike `parse_ip`, keep the prefix, and a link-local gateway such as fe80::1."""
+    return IpSettings(
+        address=sanitize(properties.get(address_key, ""), MAX_VALUE_CHARS),
+        gateway=sanitize(properties.get(gateway_key, ""), MAX_VALUE_CHARS),
     )
 
 

@@ -1,0 +1,271 @@
+"""Test the unused disks, CPU types and IP settings in a list of up to 3 machines."""
+
+import pytest
+
+from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.periods import list_section
+from tests.support.scenarios import healthy_scenario
+from tests.support.transcripts import assert_golden
+
+FIELDS = ("unused_disks", "ip_settings", "cpu_type")
+UNUSED_DISKS_NOTE = (
+    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
+    "data, which may exist nowhere else."
+)
+STATIC = "ip=10.0.0.5/24,gw=10.0.0.1"
+STATIC_TEXT = "eth0: 10.0.0.5/24, gateway 10.0.0.1"
+NO_ADDRESS = "no IPv4 address and no DHCP"
+NO_GATEWAY = "no IPv4 gateway is set"
+HOST_DNS = "name servers: copied from the host"
+DHCP_DNS = f"{HOST_DNS} (DHCP can replace them)"
+UNMANAGED = "left to the container, because its OS type is unmanaged"
+
+
+def set_vm(vm_id=100, node="pve1", **options):
+    config = {"onboot": 1, "scsi0": f"local:{vm_id}/vm-{vm_id}-disk-0.qcow2,size=8G"} | options
+    return set_response(f"/nodes/{node}/qemu/{vm_id}/config?current=1", config)
+
+
+def set_container(*devices, path="/nodes/pve1/lxc/200/config?current=1", **options):
+    """Each of `devices` has the IP options of one network device."""
+    config = {"onboot": 1, "ostype": "debian", "rootfs": "local:root,size=8G", "unprivileged": 1}
+    for number, device in enumerate(devices):
+        parts = f"name=eth{number}", "bridge=vmbr0", device, "type=veth"
+        config[f"net{number}"] = ",".join(filter(None, parts))
+    return set_response(path, config | options)
+
+
+def look_up(ask, vm_id, *state):
+    answer = ask(*state, tool="list_machines", name=str(vm_id))
+    (machine,) = answer.data["machines"]
+    return answer, machine
+
+
+def test_lookups_match_the_golden_file(monkeypatch):
+    moved_disk = set_vm(cpu="x86-64-v2-AES", unused0="local-lvm:vm-100-disk-0")
+    states = {
+        "a VM whose disk was moved": ("100", moved_disk),
+        "a static address": ("200", set_container(STATIC, nameserver="10.0.0.53")),
+        "a missing gateway": ("200", set_container("ip=10.0.0.5/24")),
+        "DHCP and a second device": ("200", set_container("ip=dhcp", "ip=10.9.0.5/24")),
+        "an unmanaged container": ("200", set_container(STATIC, ostype="unmanaged")),
+    }
+    scenarios = [
+        healthy_scenario(title, "list_machines", state, name=name)
+        for title, (name, state) in states.items()
+    ]
+    labels = "CPU type", "Unused disks", "IP settings"
+    assert_golden("guest-settings", scenarios, monkeypatch, details=labels)
+
+
+@pytest.mark.parametrize("set_guest", [set_vm, set_container])
+def test_an_unused_disk_changes_only_its_own_field_and_note(ask, set_guest):
+    vm_id = 100 if set_guest is set_vm else 200
+    before, plain = look_up(ask, vm_id, set_guest())
+    answer, machine = look_up(ask, vm_id, set_guest(unused0=f"local-lvm:vm-{vm_id}-disk-0"))
+    assert "; Unused disks: unused0 on local-lvm;" in answer.text
+    assert machine == plain | {"unused_disks": ["unused0 on local-lvm"]}
+    assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {UNUSED_DISKS_NOTE}
+    assert "unused" not in before.text.lower()
+
+
+def test_an_answer_has_one_note_on_unused_disks_in_each_form(ask):
+    answer = ask(
+        set_vm(300, "pve2", unused0="local:300/vm-300-disk-1.qcow2"),
+        set_response("/nodes/pve2/qemu/301/config", {"unused0": "local:301/vm-301-disk-1.qcow2"}),
+        tool="list_machines",
+        node="pve2",
+    )
+    assert answer.text.count("Unused disks: unused0 on local;") == 2
+    assert list_section(answer, "Notes").count(UNUSED_DISKS_NOTE) == 1
+    assert answer.data["notes"].count(UNUSED_DISKS_NOTE) == 1
+
+
+def test_a_long_list_of_unused_disks_is_shortened_but_has_every_storage(ask):
+    disks = {f"unused{number}": f"local-lvm:vm-100-disk-{number}" for number in range(40)}
+    answer, machine = look_up(ask, 100, set_vm(**disks, unused40="nas:100/vm-100-disk-0.raw"))
+    assert machine["unused_disks"] == [
+        *(f"unused{number} on local-lvm" for number in range(10)),
+        "30 more on local-lvm",
+        "1 more on nas",
+    ]
+    assert f"Unused disks: {', '.join(machine['unused_disks'])};" in answer.text
+
+
+def test_the_saved_memory_of_a_vm_is_not_an_unused_disk(ask):
+    _, machine = look_up(ask, 100, set_vm(vmstate="local:100/vm-100-state-suspend.raw"))
+    assert "unused_disks" not in machine
+
+
+@pytest.mark.parametrize(
+    ("options", "cpu_type"),
+    [
+        ({"cpu": "x86-64-v2-AES"}, "x86-64-v2-AES"),
+        ({"cpu": "host,flags=+pcid;-spec-ctrl"}, "host"),
+        ({"cpu": "flags=+aes,cputype=custom-lab,hidden=1"}, "custom-lab"),
+        ({}, "default (kvm64)"),
+        ({"arch": "x86_64", "kvm": 1}, "default (kvm64)"),
+        ({"kvm": 0}, "default"),
+        ({"arch": "aarch64"}, "default"),
+    ],
+    ids=str,
+)
+def test_a_vm_has_its_cpu_type_without_flags(ask, options, cpu_type):
+    answer, machine = look_up(ask, 100, set_vm(**options))
+    assert f"; CPU type: {cpu_type};" in answer.text
+    assert machine["cpu_type"] == cpu_type
+
+
+@pytest.mark.parametrize(("node", "cpu_type"), [("pve1", "default"), ("pve2", "default (kvm64)")])
+def test_the_default_cpu_type_is_not_kvm64_on_an_arm_node(ask, node, cpu_type):
+    _, machine = look_up(ask, 100, set_resource(f"node/{node}", **{"host-arch": "aarch64"}))
+    assert machine["cpu_type"] == cpu_type
+
+
+CONTAINERS_AND_IP_SETTINGS = {
+    "a static address": (set_container(STATIC), f"{STATIC_TEXT}; {HOST_DNS}"),
+    "DHCP": (set_container("ip=dhcp"), f"eth0: DHCP; {DHCP_DNS}"),
+    "no gateway": (set_container("ip=10.0.0.5/24"), f"eth0: 10.0.0.5/24; {NO_GATEWAY}; {HOST_DNS}"),
+    "no gateway on two devices": (
+        set_container("ip=10.0.0.5/24", "ip=10.9.0.5/24"),
+        f"eth0: 10.0.0.5/24; eth1: 10.9.0.5/24; {NO_GATEWAY}; {HOST_DNS}",
+    ),
+    "a gateway on another device": (
+        set_container(STATIC, "ip=10.9.0.5/24"),
+        f"{STATIC_TEXT}; eth1: 10.9.0.5/24; {HOST_DNS}",
+    ),
+    "DHCP on another device": (
+        set_container("ip=10.9.0.5/24", "ip=dhcp"),
+        f"eth0: 10.9.0.5/24; eth1: DHCP; {DHCP_DNS}",
+    ),
+    "only an IPv6 gateway, which is link-local": (
+        set_container("ip=10.0.0.5/24,ip6=2001:db8::5/64,gw6=fe80::1"),
+        f"eth0: 10.0.0.5/24, IPv6 2001:db8::5/64, IPv6 gateway fe80::1; {NO_GATEWAY}; {HOST_DNS}",
+    ),
+    "no address": (set_container(""), f"eth0: {NO_ADDRESS}; {HOST_DNS}"),
+    "only IPv6, without a gateway": (
+        set_container("ip6=2001:db8::5/64"),
+        f"eth0: {NO_ADDRESS}, IPv6 2001:db8::5/64; {HOST_DNS}",
+    ),
+    "manual": (
+        set_container("ip=manual"),
+        f"eth0: IPv4 left to the container (manual); {HOST_DNS}",
+    ),
+    "manual IPv6": (
+        set_container(f"{STATIC},ip6=manual"),
+        f"{STATIC_TEXT}, IPv6 left to the container (manual); {HOST_DNS}",
+    ),
+    "a gateway outside the prefix": (
+        set_container("ip=203.0.113.5/32,gw=198.51.100.1"),
+        f"eth0: 203.0.113.5/32, gateway 198.51.100.1; {HOST_DNS}",
+    ),
+    "SLAAC": (set_container(f"{STATIC},ip6=auto"), f"{STATIC_TEXT}, IPv6 SLAAC; {HOST_DNS}"),
+    "DHCPv6, which gives no IPv4 gateway": (
+        set_container("ip=10.0.0.5/24,ip6=dhcp"),
+        f"eth0: 10.0.0.5/24, DHCPv6; {NO_GATEWAY}; {DHCP_DNS}",
+    ),
+    "unmanaged": (
+        set_container("ip=10.0.0.5/24", ostype="unmanaged", nameserver="10.0.0.53"),
+        UNMANAGED,
+    ),
+    "unmanaged, with a host-managed device": (
+        set_container(f"{STATIC},host-managed=1", "ip=dhcp,host-managed=0", ostype="unmanaged"),
+        f"{STATIC_TEXT}; the rest is {UNMANAGED}",
+    ),
+    "unmanaged, with a host-managed device that has no gateway": (
+        set_container("ip=10.0.0.5/24,host-managed=1", ostype="unmanaged"),
+        f"eth0: 10.0.0.5/24; {NO_GATEWAY}; the rest is {UNMANAGED}",
+    ),
+    "host-managed": (set_container(f"{STATIC},host-managed=1"), f"{STATIC_TEXT}; {HOST_DNS}"),
+    "name servers": (
+        set_container(STATIC, nameserver="10.0.0.53 fe80::1%eth0,10.0.0.54;10.0.0.55"),
+        f"{STATIC_TEXT}; name servers: 10.0.0.53, fe80::1%eth0, 10.0.0.54, 10.0.0.55",
+    ),
+    "a name server and DHCP": (
+        set_container("ip=dhcp", nameserver="10.0.0.53"),
+        "eth0: DHCP; name servers: 10.0.0.53 (DHCP can replace them)",
+    ),
+    "only a search domain": (
+        set_container(STATIC, searchdomain="example.org"),
+        f"{STATIC_TEXT}; {HOST_DNS}",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CONTAINERS_AND_IP_SETTINGS)
+def test_a_container_has_its_ip_settings_without_a_verdict(ask, name):
+    config, ip_settings = CONTAINERS_AND_IP_SETTINGS[name]
+    answer, machine = look_up(ask, 200, config)
+    assert f"\n  IP settings: {ip_settings}\n" in answer.text
+    assert machine["ip_settings"] == ip_settings
+    assert "cpu_type" not in machine
+    assert not list_section(answer, "Problems")
+
+
+def test_a_stopped_container_keeps_its_configured_address_without_prefix_or_gateway(ask):
+    _, machine = look_up(ask, 204, set_container(STATIC, path="/nodes/pve1/lxc/204/config"))
+    assert machine["ip_settings"] == f"{STATIC_TEXT}; {HOST_DNS}"
+    assert machine["configured_addresses"] == ["10.0.0.5"]
+
+
+@pytest.mark.parametrize(
+    ("address", "vm_ids"), [("10.0.0.5", [204]), ("10.0.0.1", []), ("10.0.0.53", [])]
+)
+def test_a_container_is_not_found_by_its_gateway_or_name_server(ask, address, vm_ids):
+    config = set_container(STATIC, path="/nodes/pve1/lxc/204/config", nameserver="10.0.0.53")
+    answer = ask(config, tool="list_machines", name=address)
+    assert [machine["vm_id"] for machine in answer.data["machines"]] == vm_ids
+
+
+def test_a_pending_name_server_is_not_shown_as_in_effect(ask):
+    change = {"key": "nameserver", "value": "10.0.0.53", "pending": "10.0.0.54"}
+    _, machine = look_up(
+        ask,
+        200,
+        set_container(STATIC, nameserver="10.0.0.53"),
+        set_container(STATIC, nameserver="10.0.0.54", path="/nodes/pve1/lxc/200/config"),
+        set_response("/nodes/pve1/lxc/200/pending", [change]),
+    )
+    assert machine["ip_settings"].endswith("name servers: 10.0.0.53")
+    assert machine["pending_changes"] == ['nameserver from "10.0.0.53" to "10.0.0.54"']
+
+
+def test_a_vm_and_a_container_without_a_network_device_have_no_ip_settings(ask):
+    cloud_init = set_vm(
+        net0="virtio=BC:24:11:00:00:01,bridge=vmbr0",
+        ipconfig0=STATIC,
+        nameserver="10.0.0.53",
+        ide2="local:100/vm-100-cloudinit.qcow2,media=cdrom",
+    )
+    for vm_id in (100, 200):
+        answer, machine = look_up(ask, vm_id, cloud_init, set_container())
+        assert "ip_settings" not in machine
+        assert "IP settings" not in answer.text
+
+
+@pytest.mark.parametrize("lock", ["create", "clone"])
+def test_a_vm_that_is_being_created_is_not_said_to_have_the_default_cpu_type(ask, lock):
+    config = set_response("/nodes/pve1/qemu/101/config", {"lock": lock})
+    _, machine = look_up(ask, 101, config, set_machine("qemu/101", lock=lock))
+    assert "cpu_type" not in machine
+
+
+def test_the_cpu_type_is_unknown_without_the_configuration(ask):
+    _, machine = look_up(ask, 100, set_response("/nodes/pve1/qemu/100/config?current=1", None, 500))
+    assert "cpu_type" not in machine
+
+
+@pytest.mark.parametrize(("count", "has_settings"), [(3, True), (4, False)])
+def test_only_a_list_of_up_to_three_machines_has_the_settings(ask, count, has_settings):
+    names = ("qemu/100", "lxc/200", "qemu/101", "qemu/102")[:count]
+    state = (
+        set_vm(unused0="local-lvm:vm-100-disk-0"),
+        set_container(STATIC),
+        *(set_machine(name, tags="chosen") for name in names),
+    )
+    answer = ask(*state, tool="list_machines", tag="chosen", details=True)
+    assert answer.data["total"] == count
+    for field in FIELDS:
+        assert any(field in machine for machine in answer.data["machines"]) is has_settings
+    for text in ("Unused disks", "IP settings", "CPU type", UNUSED_DISKS_NOTE):
+        assert (text in answer.text) is has_settings
