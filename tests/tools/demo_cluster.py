@@ -216,7 +216,7 @@ class DemoCluster(Cluster):
             volume = f"{format_volume_id(guest.storage, vm_id)},size={guest.disk}G"
             mac = f"BC:24:11:5E:00:{vm_id:02X}"
             if guest.kind == "lxc":
-                network = f"name=eth0,bridge=vmbr0,hwaddr={mac},ip={guest.address}/24"
+                network = f"name=eth0,bridge=vmbr0,hwaddr={mac},ip={guest.address}/24,gw=10.0.0.1"
                 config |= {"rootfs": volume, "net0": network}
                 self.pve.add_ct(vm_id, guest.name, node=guest.node, config=config)
             else:
