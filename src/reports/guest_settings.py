@@ -25,16 +25,17 @@ UNUSED_DISKS_NOTE = (
     "data, which may exist nowhere else."
 )
 X86 = "x86_64"
-# The values of `ip` and `ip6` that are not an address.
+# The values of `ip` and `ip6` that are not an address. Without either option, Debian keeps what was
+# set inside the container. With manual, each start overwrites that (LXC/Setup/Debian.pm).
 IPV4_MODES = {
-    "": "no IPv4 address and no DHCP",
+    "": "no IPv4 address or DHCP is set in Proxmox",
     "dhcp": "DHCP",
-    "manual": "IPv4 left to the container (manual)",
+    "manual": "IPv4 manual (Proxmox assigns no address)",
 }
 IPV6_MODES = {
     "auto": "IPv6 SLAAC",
     "dhcp": "DHCPv6",
-    "manual": "IPv6 left to the container (manual)",
+    "manual": "IPv6 manual (Proxmox assigns no address)",
 }
 UNMANAGED = "left to the container, because its OS type is unmanaged"
 

@@ -14,7 +14,7 @@ UNUSED_DISKS_NOTE = (
 )
 STATIC = "ip=10.0.0.5/24,gw=10.0.0.1"
 STATIC_TEXT = "eth0: 10.0.0.5/24, gateway 10.0.0.1"
-NO_ADDRESS = "no IPv4 address and no DHCP"
+NO_ADDRESS = "no IPv4 address or DHCP is set in Proxmox"
 NO_GATEWAY = "no IPv4 gateway is set"
 HOST_DNS = "name servers: copied from the host"
 DHCP_DNS = f"{HOST_DNS} (DHCP can replace them)"
@@ -149,11 +149,11 @@ CONTAINERS_AND_IP_SETTINGS = {
     ),
     "manual": (
         set_container("ip=manual"),
-        f"eth0: IPv4 left to the container (manual); {HOST_DNS}",
+        f"eth0: IPv4 manual (Proxmox assigns no address); {HOST_DNS}",
     ),
     "manual IPv6": (
         set_container(f"{STATIC},ip6=manual"),
-        f"{STATIC_TEXT}, IPv6 left to the container (manual); {HOST_DNS}",
+        f"{STATIC_TEXT}, IPv6 manual (Proxmox assigns no address); {HOST_DNS}",
     ),
     "a gateway outside the prefix": (
         set_container("ip=203.0.113.5/32,gw=198.51.100.1"),

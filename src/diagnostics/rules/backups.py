@@ -49,8 +49,8 @@ LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a ti
 # Unlike a stale lock, this one must stay: a start resumes the VM and removes it.
 HIBERNATION_ERROR = "VM is locked (suspended)"
 HIBERNATION_EXPLANATION = (
-    "The lock means that {subject} hibernated when the backup failed. Proxmox cannot back up a "
-    "hibernated VM until a start resumes it."
+    "The lock means that {subject} already hibernated when the backup ran. Proxmox cannot back up "
+    "a hibernated VM until a start resumes it."
 )
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
 IO_ERROR_ADVICE = (

@@ -56,8 +56,8 @@ def test_the_lock_of_a_hibernated_vm_is_explained(ask, state, call):
     answer = ask(failure, set_machine("qemu/101", **state), **call)
     for form in (answer.text, str(answer.data)):
         assert (
-            "The lock means that the VM was hibernated when the backup failed. Proxmox cannot back "
-            "up a hibernated VM until a start resumes it."
+            "The lock means that the VM was already hibernated when the backup ran. Proxmox cannot "
+            "back up a hibernated VM until a start resumes it."
         ) in form
         assert "qm unlock" not in form
 
