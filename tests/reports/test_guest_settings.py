@@ -14,7 +14,7 @@ UNUSED_DISKS_NOTE = (
 )
 STATIC = "ip=10.0.0.5/24,gw=10.0.0.1"
 STATIC_TEXT = "eth0: 10.0.0.5/24, gateway 10.0.0.1"
-NO_ADDRESS = "no IPv4 address or DHCP is set in Proxmox"
+NO_ADDRESS = "no IPv4 address and no DHCPv4 in Proxmox"
 NO_GATEWAY = "no IPv4 gateway is set"
 HOST_DNS = "name servers: copied from the host"
 DHCP_DNS = f"{HOST_DNS} (DHCP can replace them)"

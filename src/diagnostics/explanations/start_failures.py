@@ -206,9 +206,9 @@ def _explain_rejected_device(
     if MISSING_NVIDIA_DEVICE_PATTERN.match(error[0]):
         advice = (
             "One possible cause is that the node's NVIDIA driver was not loaded, as after a kernel "
-            f"update. Run nvidia-smi on {node}, which fails if the driver cannot be loaded. If it "
-            f"works, run ls -ld {path}, because some devices appear only once the driver has been "
-            f"used. If the device is still missing, {path_check}."
+            f"update. Run nvidia-smi on {node}, which fails if the driver cannot be loaded. If "
+            f"nvidia-smi works, run ls -ld {path}, because some devices appear only once the "
+            f"driver has been used. If the device is still missing, {path_check}."
         )
     return join_present(
         option and f"The container's option {option} requires this device.", advice, separator=" "

@@ -210,9 +210,10 @@ def test_a_missing_nvidia_device_points_to_the_driver_first(monkeypatch, path):
         expect = expect_error_if(scenario.tool == "start_machine")
         assert (
             "One possible cause is that the node's NVIDIA driver was not loaded, as after a kernel "
-            "update. Run nvidia-smi on pve1, which fails if the driver cannot be loaded. If it "
-            f"works, run ls -ld {path}, because some devices appear only once the driver has been "
-            "used. If the device is still missing, check the path on the container's Resources page."
+            "update. Run nvidia-smi on pve1, which fails if the driver cannot be loaded. If "
+            f"nvidia-smi works, run ls -ld {path}, because some devices appear only once the "
+            "driver has been used. If the device is still missing, check the path on the "
+            "container's Resources page."
         ) in run_scenario(scenario, monkeypatch, expect)[0].text
 
 
