@@ -25,9 +25,9 @@ UNUSED_DISKS_NOTE = (
     "data, which may exist nowhere else."
 )
 X86 = "x86_64"
-# The values of `ip` and `ip6` that are not an address. If a device has neither option, Debian keeps
-# what was set inside the container. With any value, even manual, each start overwrites that
-# (LXC/Setup/Debian.pm).
+# The values of `ip` and `ip6` that are not an address. If a device has neither option and no
+# gateway, Debian keeps what was set inside the container. With any value, even manual, each start
+# overwrites that (LXC/Setup/Debian.pm).
 IPV4_MODES = {
     "": "no IPv4 address and no DHCPv4 in Proxmox",
     "dhcp": "DHCP",
