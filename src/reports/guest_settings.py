@@ -13,7 +13,6 @@ from ..cluster.guests.config import (
     Volume,
     fetch_machines_with_configs,
 )
-from ..cluster.guests.machines import has_complete_config
 from ..models import Machine
 from ..text.formatting import MAX_NAMES, join_present, join_truncated
 from ..transport.endpoints import RESOURCES
@@ -47,8 +46,9 @@ def fetch_guest_settings(selection: Selection) -> Details:
     if not selection.has_few_machines:
         return details
     reader = selection.reader
-    machines = [machine for machine in selection.live if has_complete_config(machine)]
-    for machine, config in fetch_machines_with_configs(reader, machines):
+    for machine, config in fetch_machines_with_configs(reader, selection.live):
+        if not config.is_complete:
+            continue
         if config.unused_disks:
             details.update(machine, unused_disks=_format_unused_disks(config.unused_disks))
             details.notes = [UNUSED_DISKS_NOTE]

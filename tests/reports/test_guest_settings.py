@@ -2,9 +2,10 @@
 
 import pytest
 
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.periods import list_section
-from tests.support.scenarios import healthy_scenario
+from tests.support.scenarios import healthy_recording, healthy_scenario
 from tests.support.transcripts import assert_golden
 
 FIELDS = ("unused_disks", "ip_settings", "cpu_type")
@@ -269,3 +270,27 @@ def test_only_a_list_of_up_to_three_machines_has_the_settings(ask, count, has_se
         assert any(field in machine for machine in answer.data["machines"]) is has_settings
     for text in ("Unused disks", "IP settings", "CPU type", UNUSED_DISKS_NOTE):
         assert (text in answer.text) is has_settings
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "lock"),
+    [
+        ("qemu/101", "/nodes/pve1/qemu/101/config", "clone"),
+        ("lxc/204", "/nodes/pve1/lxc/204/config", "create"),
+    ],
+)
+def test_a_configuration_cached_during_a_creation_is_not_taken_for_complete(
+    monkeypatch, name, path, lock
+):
+    state = set_machine(name, lock=lock), set_response(path, {"lock": lock})
+    cluster = ChangingCluster(healthy_recording(*state))
+    cluster.start(monkeypatch)
+    client = new_client()
+    vm_id = name.partition("/")[2]
+    client.get_all_machines(name=vm_id)
+
+    cluster.clock.sleep(6)
+    cluster.change_to(healthy_recording())
+    (machine,) = client.get_all_machines(name=vm_id).machines
+    assert len(cluster.requests_to(path)) == 1
+    assert (machine.lock, machine.cpu_type, machine.privileged) == (None, None, None)

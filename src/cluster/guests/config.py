@@ -14,6 +14,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_bool, parse_int, parse_number, parse_rows
 from ..tasks.log_details import PRIVATE_OPTIONS
+from .machines import CREATION_LOCKS
 
 Properties = dict[str, str]  # the parts of a configuration option's value
 
@@ -169,6 +170,7 @@ class _Resource(NamedTuple):
 class GuestConfig(NamedTuple):
     """The settings in a VM's or container's configuration that this server uses."""
 
+    is_complete: bool  # most options are missing while the machine is created or destroyed
     volumes: list[Volume]
     devices: list[Device]  # except the shared ones, which do not tie the guest to its node
     passed_through_disks: list[Device]  # including the shared ones
@@ -287,6 +289,7 @@ def parse_config(config: Row) -> GuestConfig:
     startup = _parse_properties(config.get("startup") or "")
     cpu = _parse_properties(config.get("cpu") or "")
     return GuestConfig(
+        is_complete=config.get("lock") not in (*CREATION_LOCKS, "destroyed"),
         volumes=[_parse_volume(resource) for resource in resources if resource.is_volume],
         devices=[device for device in devices if not device.is_shared],
         passed_through_disks=[device for device in devices if device.kind is DeviceKind.DISK],

@@ -178,8 +178,3 @@ def parse_live_status(row: GuestStatus, machine: Machine) -> Machine:
     The response lacks the node and the guest type, so both are copied from `machine`.
     """
     return parse_machine(row, {"node": machine.node, "type": machine.type, "vmid": machine.vm_id})
-
-
-def has_complete_config(machine: Machine) -> bool:
-    """The configuration of a machine that is being created or destroyed lacks most options."""
-    return machine.lock not in (*CREATION_LOCKS, "destroyed")
