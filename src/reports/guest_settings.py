@@ -71,7 +71,10 @@ def _format_unused_disks(disks: list[Volume]) -> tuple[str, ...]:
 
 
 def _explain_default_cpu_type(reader: ClusterReader, vm: Machine, config: GuestConfig) -> str:
-    """The default is kvm64 only with KVM on x86 (`get_default_cpu_type` in qemu-server)."""
+    """Describe the CPU type of a VM without the option `cpu`.
+
+    The default is kvm64 only with KVM on x86 (`get_default_cpu_type` in qemu-server).
+    """
     is_x86 = (config.arch or _fetch_node_architecture(reader, vm.node)) == X86
     return "default (kvm64)" if is_x86 and not config.has_kvm_disabled else "default"
 
@@ -125,7 +128,7 @@ def _lacks_ipv4_gateway(interfaces: list[Interface]) -> bool:
 
 
 def _format_name_servers(config: GuestConfig) -> str:
-    """Without `nameserver`, each start copies the node's, even if `searchdomain` is set."""
+    # Without `nameserver`, each start copies the node's servers, even if `searchdomain` is set.
     servers = join_truncated(config.name_servers) or "copied from the host"
     uses_dhcp = any("dhcp" in (i.ipv4.address, i.ipv6.address) for i in config.interfaces)
     return f"name servers: {servers}{' (DHCP can replace them)' if uses_dhcp else ''}"

@@ -1,5 +1,6 @@
 """Parsers for the scalar values in API responses, whose JSON types vary."""
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -47,6 +48,11 @@ def parse_fraction(value: object) -> float | None:
 def parse_text(value: object) -> str | None:
     """Return a short, sanitised string, or None if the value is missing or empty."""
     return None if value is None else sanitize(value, 80) or None
+
+
+def parse_list(text: str) -> list[str]:
+    """Split a list whose items are separated by spaces, commas or semicolons."""
+    return re.findall(r"[^\s,;]+", text)
 
 
 def parse_bool(value: object) -> bool:

@@ -8,7 +8,7 @@ from ...models import ProxmoxError
 from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
-from ...transport.values import parse_rows
+from ...transport.values import parse_list, parse_rows
 from ..guests.config import parse_ip
 from .ceph import CephStatus, is_not_installed
 
@@ -65,7 +65,7 @@ def fetch_own_ceph_storages(
     for monitor in parse_rows(status.get("monmap", {}).get("mons")):
         own_monitors |= {monitor["name"], _parse_host(monitor["addr"])}
     monitors_by_storage = {
-        row["storage"]: set(map(_parse_host, re.findall(r"[^\s,;]+", row["monhost"])))
+        row["storage"]: set(map(_parse_host, parse_list(row["monhost"])))
         for row in reader.fetch_list(STORAGE_CONFIGS)
         if "monhost" in row
     }

@@ -12,7 +12,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Row, parse_bool, parse_int, parse_number, parse_rows
+from ...transport.values import Row, parse_bool, parse_int, parse_list, parse_number, parse_rows
 from ..tasks.log_details import PRIVATE_OPTIONS
 from .machines import CREATION_LOCKS
 
@@ -117,7 +117,7 @@ class BindMount(NamedTuple):
 
 
 class IpSettings(NamedTuple):
-    """The IPv4 or IPv6 settings of a network device, as configured. A missing one is ""."""
+    """The IPv4 or IPv6 settings of a network device, as configured. Unset values are empty."""
 
     address: str  # with its prefix, or dhcp, auto (only IPv6) or manual
     gateway: str
@@ -295,7 +295,7 @@ def parse_config(config: Row) -> GuestConfig:
         passed_through_disks=[device for device in devices if device.kind is DeviceKind.DISK],
         starts_at_boot=parse_bool(config.get("onboot")),
         interfaces=_parse_interfaces(config),
-        name_servers=re.findall(r"[^\s,;]+", sanitize(config.get("nameserver") or "")),
+        name_servers=parse_list(sanitize(config.get("nameserver") or "")),
         has_snapshots="parent" in config,
         cpu_type=sanitize(cpu.get("cputype", cpu.get("", "")), MAX_VALUE_CHARS),
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
@@ -433,7 +433,7 @@ def _parse_interface(option: str, properties: Properties) -> Interface:
 
 
 def _parse_ip_settings(properties: Properties, address_key: str, gateway_key: str) -> IpSettings:
-    """Unlike `parse_ip`, keep the prefix, and a link-local gateway such as fe80::1."""
+    """Return the values as configured. `parse_ip` would drop a prefix, and the gateway fe80::1."""
     return IpSettings(
         address=sanitize(properties.get(address_key, ""), MAX_VALUE_CHARS),
         gateway=sanitize(properties.get(gateway_key, ""), MAX_VALUE_CHARS),

@@ -25,7 +25,7 @@ from ...transport.errors import is_timeout
 from ...transport.gaps import NO_RESPONSE, TIMEOUT_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
-from ...transport.values import parse_bool
+from ...transport.values import parse_bool, parse_list
 from ..guests.agent import AddressResponses, fetch_machines_with_address, may_be_frozen
 from ..guests.bind_mounts import fetch_needed_storages
 from ..guests.config import DeviceKind, fetch_config, fetch_configs, parse_ip
@@ -116,7 +116,7 @@ def parse_server(storage: StorageConfig) -> str:
     if storage.get("server2"):  # Proxmox falls back to this server of a GlusterFS storage
         return ""
     # As for iSCSI, the first portal stands for all paths to the server.
-    portals = re.findall(r"[^,;\s]+", storage.get("portals") or "")
+    portals = parse_list(storage.get("portals") or "")
     server = str(storage.get("server") or storage.get("portal") or next(iter(portals), ""))
     match = HOST_AND_PORT.fullmatch(server)
     return (match[1] if match else server).strip("[]")
