@@ -5,6 +5,7 @@ import pytest
 from tests.support.outcomes import Outcome
 from tests.support.periods import build_recorded_call
 from tests.support.replay import load_recording
+from tests.support.scenarios import power_scenario
 from tests.support.transcripts import run_scenario
 
 STATE = "default-host/root-full"
@@ -78,6 +79,15 @@ def test_a_node_that_cannot_create_the_task_log_gets_a_check_instead_of_a_retry(
         f'{cause}". Node pve cannot write its task logs. Log in to it over SSH or at its console, '
         "and run df -h /var/log and dmesg."
     )
+
+
+def test_the_advice_on_task_logs_names_the_guests_node(monkeypatch):
+    recorded = load_recording("ct-start-fails")
+    path = "/var/log/pve/tasks/B/UPID:pve1:000027A6:000519D1:6B3179DB:vzstart:203:root@pam:"
+    reason = f"starting worker failed: unable to create file '{path}' - Read-only file system"
+    recorded["post"] |= {"status": 500, "reason": reason, "data": None}
+    answer, _ = run_scenario(power_scenario("", recorded), monkeypatch, Outcome.ERROR)
+    assert "Node pve1 cannot write its task logs." in answer.text
 
 
 def test_another_error_of_the_worker_keeps_the_general_advice(monkeypatch):

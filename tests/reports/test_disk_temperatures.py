@@ -57,6 +57,13 @@ SMART_DATA_AND_DEGREES = {
     "Intenso": (set_attributes(build_attribute(194, "40", normalized=100, threshold=50)), None),
     "FORESEE": (set_attributes(build_attribute(194, "48", normalized=100, threshold=10)), None),
     "TAMMUZ": (set_attributes(build_attribute(194, "31", normalized=100, threshold=50)), 31),
+    "a constant as 194 is not replaced by 190": (
+        set_attributes(
+            build_attribute(190, "40", "Airflow_Temperature_Cel"),
+            build_attribute(194, "40", normalized=100, threshold=50),
+        ),
+        None,
+    ),
     "40 with another threshold": (
         set_attributes(build_attribute(194, "40", normalized=100, threshold=10)),
         40,

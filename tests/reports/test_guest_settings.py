@@ -117,10 +117,18 @@ def test_a_vm_has_its_cpu_type_without_flags(ask, options, cpu_type):
     assert machine["cpu_type"] == cpu_type
 
 
-@pytest.mark.parametrize(("node", "cpu_type"), [("pve1", "default"), ("pve2", "default (kvm64)")])
-def test_the_default_cpu_type_is_not_kvm64_on_an_arm_node(ask, node, cpu_type):
-    _, machine = look_up(ask, 100, set_resource(f"node/{node}", **{"host-arch": "aarch64"}))
+@pytest.mark.parametrize(
+    ("vm_id", "node", "cpu_type"),
+    [(100, "pve1", "default"), (300, "pve2", "default"), (300, "pve1", "default (kvm64)")],
+)
+def test_the_default_cpu_type_is_not_kvm64_on_an_arm_node(ask, vm_id, node, cpu_type):
+    _, machine = look_up(ask, vm_id, set_resource(f"node/{node}", **{"host-arch": "aarch64"}))
     assert machine["cpu_type"] == cpu_type
+
+
+def test_the_default_cpu_type_is_not_named_if_the_nodes_architecture_is_unknown(ask):
+    _, machine = look_up(ask, 100, set_response("/cluster/resources", None, 500))
+    assert machine["cpu_type"] == "default"
 
 
 CONTAINERS_AND_IP_SETTINGS = {
@@ -130,6 +138,10 @@ CONTAINERS_AND_IP_SETTINGS = {
     "no gateway on two devices": (
         set_container("ip=10.0.0.5/24", "ip=10.9.0.5/24"),
         f"eth0: 10.0.0.5/24; eth1: 10.9.0.5/24; {NO_GATEWAY}; {HOST_DNS}",
+    ),
+    "no gateway, and a device without an address": (
+        set_container("ip=10.0.0.5/24", ""),
+        f"eth0: 10.0.0.5/24; eth1: {NO_ADDRESS}; {NO_GATEWAY}; {HOST_DNS}",
     ),
     "a gateway on another device": (
         set_container(STATIC, "ip=10.9.0.5/24"),
@@ -176,6 +188,15 @@ CONTAINERS_AND_IP_SETTINGS = {
     "unmanaged, with a host-managed device that has no gateway": (
         set_container("ip=10.0.0.5/24,host-managed=1", ostype="unmanaged"),
         f"eth0: 10.0.0.5/24; {NO_GATEWAY}; the rest is {UNMANAGED}",
+    ),
+    "unmanaged, with the gateway on a device that is not host-managed": (
+        set_container("ip=10.9.0.5/24,host-managed=1", STATIC, ostype="unmanaged"),
+        f"eth0: 10.9.0.5/24; the rest is {UNMANAGED}",
+    ),
+    "a device without a name": (set_container(net0="ip=dhcp"), f"net0: DHCP; {DHCP_DNS}"),
+    "control characters": (
+        set_container("ip=10.0.0.5/24\n,gw=10.0.0.1\x1b[0m", nameserver="10.0.0.53\x07"),
+        f"{STATIC_TEXT}; name servers: 10.0.0.53",
     ),
     "host-managed": (set_container(f"{STATIC},host-managed=1"), f"{STATIC_TEXT}; {HOST_DNS}"),
     "name servers": (
