@@ -266,10 +266,10 @@ def test_a_vm_and_a_container_without_a_network_device_have_no_ip_settings(ask):
 
 
 @pytest.mark.parametrize("lock", ["create", "clone"])
-def test_a_vm_that_is_being_created_is_not_said_to_have_the_default_cpu_type(ask, lock):
+def test_a_vm_that_is_being_created_is_not_said_to_have_default_settings(ask, lock):
     config = set_response("/nodes/pve1/qemu/101/config", {"lock": lock})
     _, machine = look_up(ask, 101, config, set_machine("qemu/101", lock=lock))
-    assert "cpu_type" not in machine
+    assert not {"cpu_type", "os_type", "starts_at_boot"} & machine.keys()
 
 
 def test_the_cpu_type_is_unknown_without_the_configuration(ask):

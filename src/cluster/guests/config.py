@@ -170,7 +170,7 @@ class _Resource(NamedTuple):
 class GuestConfig(NamedTuple):
     """The settings in a VM's or container's configuration that this server uses."""
 
-    is_complete: bool  # most options are missing while the machine is created or destroyed
+    is_complete: bool  # false during creation or destruction, when most options can be missing
     volumes: list[Volume]
     devices: list[Device]  # except the shared ones, which do not tie the guest to its node
     passed_through_disks: list[Device]  # including the shared ones
