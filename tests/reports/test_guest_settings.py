@@ -272,6 +272,13 @@ def test_a_vm_that_is_being_created_is_not_said_to_have_default_settings(ask, lo
     assert not {"cpu_type", "os_type", "starts_at_boot"} & machine.keys()
 
 
+def test_a_vm_that_is_being_restored_keeps_the_options_that_are_set(ask):
+    config = {"lock": "create", "ostype": "win11", "onboot": 1}
+    state = set_response("/nodes/pve1/qemu/101/config", config)
+    _, machine = look_up(ask, 101, state, set_machine("qemu/101", lock="create"))
+    assert (machine["os_type"], machine["starts_at_boot"]) == ("Windows", True)
+
+
 def test_the_cpu_type_is_unknown_without_the_configuration(ask):
     _, machine = look_up(ask, 100, set_response("/nodes/pve1/qemu/100/config?current=1", None, 500))
     assert "cpu_type" not in machine
