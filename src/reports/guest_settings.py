@@ -53,8 +53,7 @@ def fetch_guest_settings(selection: Selection) -> Details:
             details.update(machine, unused_disks=_format_unused_disks(config.unused_disks))
             details.notes = [UNUSED_DISKS_NOTE]
         if machine.type == "qemu":
-            cpu_type = config.cpu_type or _explain_default_cpu_type(reader, machine, config)
-            details.update(machine, cpu_type=cpu_type)
+            details.update(machine, cpu_type=_explain_cpu_type(reader, machine, config))
         elif config.interfaces:
             details.update(machine, ip_settings=_format_ip_settings(config))
     return details
@@ -70,11 +69,15 @@ def _format_unused_disks(disks: list[Volume]) -> tuple[str, ...]:
     )
 
 
-def _explain_default_cpu_type(reader: ClusterReader, vm: Machine, config: GuestConfig) -> str:
-    """Describe the CPU type of a VM without the option `cpu`.
+def _explain_cpu_type(reader: ClusterReader, vm: Machine, config: GuestConfig) -> str:
+    """Describe a VM's CPU type. Nothing of `args` is quoted, because it can hold keys.
 
     The default is kvm64 only with KVM on x86 (`get_default_cpu_type` in qemu-server).
     """
+    if config.has_cpu_in_args:
+        return "set by the VM's args option"
+    if config.cpu_type:
+        return config.cpu_type
     is_x86 = (config.arch or _fetch_node_architecture(reader, vm.node)) == X86
     return "default (kvm64)" if is_x86 and not config.has_kvm_disabled else "default"
 

@@ -1,5 +1,7 @@
 """Test the unused disks, CPU types and IP settings in a list of up to 3 machines."""
 
+import json
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -46,6 +48,7 @@ def test_lookups_match_the_golden_file(monkeypatch):
     moved_disk = set_vm(cpu="x86-64-v2-AES", unused0="local-lvm:vm-100-disk-0")
     states = {
         "a VM whose disk was moved": ("100", moved_disk),
+        "a CPU type in args": ("100", set_vm(cpu="Penryn", args="-cpu host")),
         "a static address": ("200", set_container(STATIC, nameserver="10.0.0.53")),
         "a missing gateway": ("200", set_container("ip=10.0.0.5/24")),
         "DHCP and a second device": ("200", set_container("ip=dhcp", "ip=10.9.0.5/24")),
@@ -104,6 +107,8 @@ def test_the_saved_memory_of_a_vm_is_not_an_unused_disk(ask):
         ({"cpu": "x86-64-v2-AES"}, "x86-64-v2-AES"),
         ({"cpu": "host,flags=+pcid;-spec-ctrl"}, "host"),
         ({"cpu": "flags=+aes,cputype=custom-lab,hidden=1"}, "custom-lab"),
+        ({"cpu": "custom-\x1b[31mlab\nProblems\x07"}, "custom-lab Problems"),
+        ({"cpu": f"custom-{'x' * 200}"}, f"custom-{'x' * 30}...{'x' * 40}"),
         ({}, "default (kvm64)"),
         ({"arch": "x86_64", "kvm": 1}, "default (kvm64)"),
         ({"kvm": 0}, "default"),
@@ -115,6 +120,33 @@ def test_a_vm_has_its_cpu_type_without_flags(ask, options, cpu_type):
     answer, machine = look_up(ask, 100, set_vm(**options))
     assert f"; CPU type: {cpu_type};" in answer.text
     assert machine["cpu_type"] == cpu_type
+
+
+@pytest.mark.parametrize("options", [{}, {"cpu": "Penryn"}], ids=str)
+@pytest.mark.parametrize(
+    "cpu_arguments", ["-cpu Haswell-noTSX,+invtsc", "--cpu Haswell", "'-cpu'\t'Haswell,+avx'"]
+)
+def test_a_cpu_type_in_args_overrides_any_other_and_is_not_quoted(ask, options, cpu_arguments):
+    args = f'-device isa-applesmc,osk="private key" {cpu_arguments} -smbios type=2'
+    answer, machine = look_up(ask, 100, set_vm(args=args, **options))
+    assert "; CPU type: set by the VM's args option;" in answer.text
+    assert machine["cpu_type"] == "set by the VM's args option"
+    for hidden in ("Penryn", "kvm64", "Haswell", "private key"):
+        assert hidden not in answer.text + json.dumps(answer.data)
+
+
+@pytest.mark.parametrize(
+    "args",
+    [
+        "-device host-x86_64-cpu,id=cpu1",
+        "-overcommit cpu-pm=on",
+        "-smbios 'type=1,product=no -cpu here'",
+        "-cpu Haswell -name 'unclosed",
+    ],
+)
+def test_other_args_leave_the_cpu_type_as_configured(ask, args):
+    _, machine = look_up(ask, 100, set_vm(cpu="host", args=args))
+    assert machine["cpu_type"] == "host"
 
 
 @pytest.mark.parametrize(

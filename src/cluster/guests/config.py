@@ -1,6 +1,7 @@
 """Guest configurations: volumes, passed-through devices, addresses and pending changes."""
 
 import re
+import shlex
 from collections.abc import Collection, Iterable
 from enum import Enum
 from ipaddress import ip_interface
@@ -73,6 +74,7 @@ MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 LXC_MOUNT_OPTION = "lxc.mount.entry"
 INTERFACE_OPTION = re.compile(r"(net|ipconfig)(\d+)")
 MAC_ADDRESS = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}", re.IGNORECASE)  # as Proxmox stores it
+QEMU_CPU_OPTIONS = ("-cpu", "--cpu")
 MAX_VALUE_CHARS = 80
 SIZE_UNITS = ("", "K", "M", "G", "T")
 
@@ -179,6 +181,7 @@ class GuestConfig(NamedTuple):
     name_servers: list[str]
     has_snapshots: bool
     cpu_type: str  # of a VM, without its flags, or "" if not set
+    has_cpu_in_args: bool  # a VM's raw QEMU arguments override `cpu_type`
     cpu_limit: float  # in cores, 0 if unlimited
     has_kvm_disabled: bool
     bind_mounts: list[BindMount]
@@ -298,6 +301,7 @@ def parse_config(config: Row) -> GuestConfig:
         name_servers=parse_list(sanitize(config.get("nameserver") or "")),
         has_snapshots="parent" in config,
         cpu_type=sanitize(cpu.get("cputype", cpu.get("", "")), MAX_VALUE_CHARS),
+        has_cpu_in_args=_has_cpu_in_args(config),
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         has_kvm_disabled=parse_int(config.get("kvm")) == 0,
         bind_mounts=_parse_bind_mounts(config, lxc_mounts),
@@ -392,6 +396,15 @@ def _parse_lxc_mounts(config: Row) -> list[Device]:
             is_optional = "optional" in re.split(r"[\s,]+", str(value))[3:]
             devices.append(Device(kind, path, is_optional=is_optional))
     return devices
+
+
+def _has_cpu_in_args(config: Row) -> bool:
+    """Proxmox appends the words of `args` to QEMU's command line, where the last -cpu wins."""
+    try:
+        words = shlex.split(str(config.get("args", "")))
+    except ValueError:  # Proxmox ignores all of `args` if a quote is not closed (`split_args`)
+        return False
+    return any(word in QEMU_CPU_OPTIONS for word in words)
 
 
 def _is_unprivileged(config: Row) -> bool:
