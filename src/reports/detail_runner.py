@@ -36,6 +36,7 @@ from .reboot.advice import (
 )
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
+from .unused_disks import fetch_unused_disks
 from .usage import fetch_machine_usage
 
 Fetcher = Callable[[Selection], Details]
@@ -50,6 +51,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     machine_details.fetch_guest_details,
     fetch_mount_point_details,
     machine_details.fetch_config_details,
+    fetch_unused_disks,
     fetch_guest_settings,
     fetch_machine_notes,
     machine_details.fetch_replication_details,

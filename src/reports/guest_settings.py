@@ -1,28 +1,17 @@
-"""The settings in a list of a few machines: unused disks, CPU types and containers' IP settings.
+"""The settings in a list of a few machines: VMs' CPU types and containers' IP settings.
 
 IP settings are configured values, and a container can use others. For example, a file such as
 /etc/.pve-ignore.resolv.conf stops Proxmox from applying them, which the API does not show. VMs have
 none here, because the API does not show whether cloud-init has applied theirs.
 """
 
-from collections import Counter
-
-from ..cluster.guests.config import (
-    GuestConfig,
-    Interface,
-    Volume,
-    fetch_machines_with_configs,
-)
+from ..cluster.guests.config import GuestConfig, Interface, fetch_machines_with_configs
 from ..models import Machine
-from ..text.formatting import MAX_NAMES, join_present, join_truncated
+from ..text.formatting import join_present, join_truncated
 from ..transport.endpoints import RESOURCES
 from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
-UNUSED_DISKS_NOTE = (
-    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
-    "data, which may exist nowhere else."
-)
 X86 = "x86_64"
 # The values of `ip` and `ip6` that are not an address. If a device has neither option and no
 # gateway, Debian keeps what was set inside the container. With any value, even manual, each start
@@ -41,7 +30,7 @@ UNMANAGED = "left to the container, because its OS type is unmanaged"
 
 
 def fetch_guest_settings(selection: Selection) -> Details:
-    """Fetch each machine's unused disks, and a VM's CPU type or a container's IP settings."""
+    """Fetch each VM's CPU type and each container's IP settings."""
     details = Details()
     if not selection.has_few_machines:
         return details
@@ -49,24 +38,11 @@ def fetch_guest_settings(selection: Selection) -> Details:
     for machine, config in fetch_machines_with_configs(reader, selection.live):
         if not config.is_complete:
             continue
-        if config.unused_disks:
-            details.update(machine, unused_disks=_format_unused_disks(config.unused_disks))
-            details.notes = [UNUSED_DISKS_NOTE]
         if machine.type == "qemu":
             details.update(machine, cpu_type=_explain_cpu_type(reader, machine, config))
         elif config.interfaces:
             details.update(machine, ip_settings=_format_ip_settings(config))
     return details
-
-
-def _format_unused_disks(disks: list[Volume]) -> tuple[str, ...]:
-    """Name the first disks, and count the rest by storage, so that no storage is left out."""
-    disks = sorted(disks, key=lambda disk: (len(disk.option), disk.option))  # unused10 follows 9
-    rest = Counter(disk.storage for disk in disks[MAX_NAMES:])
-    return (
-        *(f"{disk.option} on {disk.storage}" for disk in disks[:MAX_NAMES]),
-        *(f"{count} more on {storage}" for storage, count in rest.items()),
-    )
 
 
 def _explain_cpu_type(reader: ClusterReader, vm: Machine, config: GuestConfig) -> str:

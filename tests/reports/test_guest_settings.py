@@ -1,4 +1,4 @@
-"""Test the unused disks, CPU types and IP settings in a list of up to 3 machines."""
+"""Test the CPU types and IP settings in a list of up to 3 machines."""
 
 import json
 
@@ -10,11 +10,7 @@ from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording, healthy_scenario
 from tests.support.transcripts import assert_golden
 
-FIELDS = ("unused_disks", "ip_settings", "cpu_type")
-UNUSED_DISKS_NOTE = (
-    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
-    "data, which may exist nowhere else."
-)
+FIELDS = ("ip_settings", "cpu_type")
 STATIC = "ip=10.0.0.5/24,gw=10.0.0.1"
 STATIC_TEXT = "eth0: 10.0.0.5/24, gateway 10.0.0.1"
 NO_ADDRESS = "no IPv4 address and no DHCPv4 in Proxmox"
@@ -60,45 +56,6 @@ def test_lookups_match_the_golden_file(monkeypatch):
     ]
     labels = "CPU type", "Unused disks", "IP settings"
     assert_golden("guest-settings", scenarios, monkeypatch, details=labels)
-
-
-@pytest.mark.parametrize("set_guest", [set_vm, set_container])
-def test_an_unused_disk_changes_only_its_own_field_and_note(ask, set_guest):
-    vm_id = 100 if set_guest is set_vm else 200
-    before, plain = look_up(ask, vm_id, set_guest())
-    answer, machine = look_up(ask, vm_id, set_guest(unused0=f"local-lvm:vm-{vm_id}-disk-0"))
-    assert "; Unused disks: unused0 on local-lvm;" in answer.text
-    assert machine == plain | {"unused_disks": ["unused0 on local-lvm"]}
-    assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {UNUSED_DISKS_NOTE}
-    assert "unused" not in before.text.lower()
-
-
-def test_an_answer_has_one_note_on_unused_disks_in_each_form(ask):
-    answer = ask(
-        set_vm(300, "pve2", unused0="local:300/vm-300-disk-1.qcow2"),
-        set_response("/nodes/pve2/qemu/301/config", {"unused0": "local:301/vm-301-disk-1.qcow2"}),
-        tool="list_machines",
-        node="pve2",
-    )
-    assert answer.text.count("Unused disks: unused0 on local;") == 2
-    assert list_section(answer, "Notes").count(UNUSED_DISKS_NOTE) == 1
-    assert answer.data["notes"].count(UNUSED_DISKS_NOTE) == 1
-
-
-def test_a_long_list_of_unused_disks_is_shortened_but_has_every_storage(ask):
-    disks = {f"unused{number}": f"local-lvm:vm-100-disk-{number}" for number in range(40)}
-    answer, machine = look_up(ask, 100, set_vm(**disks, unused40="nas:100/vm-100-disk-0.raw"))
-    assert machine["unused_disks"] == [
-        *(f"unused{number} on local-lvm" for number in range(10)),
-        "30 more on local-lvm",
-        "1 more on nas",
-    ]
-    assert f"Unused disks: {', '.join(machine['unused_disks'])};" in answer.text
-
-
-def test_the_saved_memory_of_a_vm_is_not_an_unused_disk(ask):
-    _, machine = look_up(ask, 100, set_vm(vmstate="local:100/vm-100-state-suspend.raw"))
-    assert "unused_disks" not in machine
 
 
 @pytest.mark.parametrize(
@@ -319,16 +276,12 @@ def test_the_cpu_type_is_unknown_without_the_configuration(ask):
 @pytest.mark.parametrize(("count", "has_settings"), [(3, True), (4, False)])
 def test_only_a_list_of_up_to_three_machines_has_the_settings(ask, count, has_settings):
     names = ("qemu/100", "lxc/200", "qemu/101", "qemu/102")[:count]
-    state = (
-        set_vm(unused0="local-lvm:vm-100-disk-0"),
-        set_container(STATIC),
-        *(set_machine(name, tags="chosen") for name in names),
-    )
+    state = set_container(STATIC), *(set_machine(name, tags="chosen") for name in names)
     answer = ask(*state, tool="list_machines", tag="chosen", details=True)
     assert answer.data["total"] == count
     for field in FIELDS:
         assert any(field in machine for machine in answer.data["machines"]) is has_settings
-    for text in ("Unused disks", "IP settings", "CPU type", UNUSED_DISKS_NOTE):
+    for text in ("IP settings", "CPU type"):
         assert (text in answer.text) is has_settings
 
 

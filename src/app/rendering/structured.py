@@ -44,8 +44,9 @@ def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
 
 
 def _find_redundant_fields(machine: Machine) -> list[str]:
-    """Return the names of the fields that only repeat other fields of this machine."""
+    """Return the names of the fields that only repeat this machine's other fields or the notes."""
     keys = ["last_backup_time", "oldest_snapshot_time"]
+    keys.append("unused_disks")  # the notes name the machines that have some on each storage
     if machine.disks_on == " and ".join(machine.storages):  # none of them has a problem
         keys.append("disks_on")
     disk = machine.fullest_disk

@@ -1,0 +1,117 @@
+"""Test the unused disks in lists with details."""
+
+import pytest
+
+from tests.support.overrides import NODES, set_response
+from tests.support.periods import list_section
+from tests.support.scenarios import HOUR, NOW
+from tests.support.tasks import add_backup_task
+
+NOTE = (
+    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
+    "data, which may exist nowhere else."
+)
+SUMMARY = "Disks and snapshots"
+
+
+def set_config(machine="qemu/100", **options):
+    """Give a running machine on pve1 one attached disk on the storage local, and these options."""
+    slot = "scsi0" if machine.startswith("qemu") else "rootfs"
+    config = {"onboot": 1, "ostype": "l26", slot: "local:root,size=8G"} | options
+    return set_response(f"/nodes/pve1/{machine}/config?current=1", config)
+
+
+def set_vms(count, **options):
+    """Replace all machines with running VMs that are backed up, and that have these options."""
+    vm_ids = range(100, 100 + count)
+    usage = {"cpu": 0.1234, "cpus": 4, "mem": 3 << 30, "maxmem": 4 << 30, "uptime": 500 * HOUR}
+    rows = [{"vmid": n, "name": f"app-{n}", "status": "running"} | usage for n in vm_ids]
+    return (
+        set_response("/cluster/resources", []),
+        *(set_response(f"/nodes/{node}/{kind}", []) for node in NODES for kind in ("qemu", "lxc")),
+        set_response("/nodes/pve1/qemu", rows),
+        add_backup_task(NOW - 2 * HOUR, *vm_ids),
+        *(set_config(f"qemu/{vm_id}", **options) for vm_id in vm_ids),
+    )
+
+
+def look_up(ask, machine, **options):
+    answer = ask(set_config(machine, **options), tool="list_machines", name=machine[-3:])
+    return answer, answer.data["machines"][0]
+
+
+@pytest.mark.parametrize("name", ["qemu/100", "lxc/200"])
+def test_an_unused_disk_changes_only_its_own_field_and_note(ask, name):
+    before, plain = look_up(ask, name)
+    answer, machine = look_up(ask, name, unused0=f"local-lvm:vm-{name[-3:]}-disk-0")
+    assert "; Unused disks: unused0 on local-lvm;" in answer.text
+    assert machine == plain | {"unused_disks": ["unused0 on local-lvm"]}
+    assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {NOTE}
+    assert "unused" not in before.text.lower()
+
+
+def test_a_long_list_of_unused_disks_is_shortened_but_has_every_storage(ask):
+    disks = {f"unused{number}": f"local-lvm:vm-100-disk-{number}" for number in range(40)}
+    answer, machine = look_up(ask, "qemu/100", **disks, unused40="nas:100/vm-100-disk-0.raw")
+    assert machine["unused_disks"] == [
+        *(f"unused{number} on local-lvm" for number in range(10)),
+        "30 more on local-lvm",
+        "1 more on nas",
+    ]
+    assert f"Unused disks: {', '.join(machine['unused_disks'])};" in answer.text
+
+
+def test_the_saved_memory_of_a_vm_is_not_an_unused_disk(ask):
+    _, machine = look_up(ask, "qemu/100", vmstate="local:100/vm-100-state-suspend.raw")
+    assert "unused_disks" not in machine
+
+
+@pytest.mark.parametrize(
+    ("count", "details"), [(2, False), (4, False), (10, False), (11, True), (50, True)]
+)
+def test_a_list_with_details_has_each_unused_disk_and_one_note(ask, count, details):
+    answer = ask(*set_vms(count, unused0="local-lvm:old"), tool="list_machines", details=details)
+    assert answer.text.count("unused0 on local-lvm") == count
+    disks = [machine["unused_disks"] for machine in answer.data["machines"]]
+    assert disks == [["unused0 on local-lvm"]] * count
+    assert list_section(answer, "Notes").count(NOTE) == answer.data["notes"].count(NOTE) == 1
+
+
+@pytest.mark.parametrize(("count", "details"), [(11, False), (101, True)])
+def test_a_list_without_details_has_no_unused_disks(ask, count, details):
+    answer = ask(*set_vms(count, unused0="local-lvm:old"), tool="list_machines", details=details)
+    assert "unused" not in f"{answer.text} {answer.data}".lower()
+
+
+def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
+    before = ask(set_config(), set_config("lxc/200"), tool="list_machines", details=True)
+    answer = ask(
+        set_config(unused0="local-lvm:vm-100-disk-0", unused1="local-lvm:vm-100-disk-1"),
+        set_config("lxc/200", unused0="local-lvm:vm-200-disk-0", unused1="local:200/old.raw"),
+        tool="list_machines",
+        details=True,
+    )
+    lines = [
+        'Unused disks on storage "local": CT 200 (ct).',
+        'Unused disks on storage "local-lvm": VM 100 (web), CT 200 (ct).',
+    ]
+    assert list_section(answer, SUMMARY) == list_section(before, SUMMARY) + lines
+    assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {*lines, NOTE}
+    for machine in answer.data["machines"]:
+        machine.pop("unused_disks", None)
+    assert answer.data["machines"] == before.data["machines"]
+    assert "unused" not in f"{before.text} {before.data}".lower()
+
+
+def test_an_incomplete_configuration_gives_no_unused_disks(ask):
+    config = set_config(lock="destroyed", unused0="local-lvm:vm-100-disk-0")
+    assert "unused" not in ask(config, tool="list_machines", details=True).text.lower()
+
+
+@pytest.mark.parametrize("count", [51, 100])
+def test_over_50_machines_keep_their_rows_and_rely_on_the_line_for_the_storage(ask, count):
+    answer = ask(*set_vms(count, unused0="local-lvm:old"), tool="list_machines", details=True)
+    vm_ids = ", ".join(map(str, range(100, 100 + count)))
+    assert f'Unused disks on storage "local-lvm": machines {vm_ids}.' in answer.data["notes"]
+    assert len(answer.data["machines"]) == answer.text.count("| unused0 on local-lvm |") == count
+    assert not any("unused_disks" in machine for machine in answer.data["machines"])
