@@ -7,6 +7,7 @@ from ..cluster.storage.storages import fetch_zfs_node_names
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
+from ..diagnostics.usage.network_silence import describe_network_silences
 from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
 from ..diagnostics.usage.silence import build_silence
@@ -33,11 +34,14 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
         )
         nodes = {}
         zfs_nodes = fetch_zfs_node_names(reader)
+        times = reader.fetch_time_formatter()
         for path, usage in fetch_usage(reader, period, analysis.nodes).items():
             node = parse_node_from_path(path)
             # Proxmox VE 8 does not record the size of the cache.
             if usage.zfs_cache_average or node in zfs_nodes:
                 usage.has_zfs_cache = True
+            if silences := analysis.nodes[path].network_silences:
+                usage.network_silence = describe_network_silences(silences, times)
             nodes[node] = usage
         return ClusterUsage(nodes, analysis.peaks, analysis.resolution)
     return ClusterUsage({}, [])

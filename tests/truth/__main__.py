@@ -15,6 +15,11 @@ def print_history(history: History, shows_tasks: bool) -> None:
     print(f"Proxmox VE {history.version} on {', '.join(history.nodes)}, {history.job}")
     print(f"Now: {format_time(history.now)}. All times are local.")
     lines = [str(fact) for fact in history.facts]
+    lines += [
+        f"{format_time(silence.start)} +{silence.seconds} s {node.name} sends nothing"
+        for node in history.nodes.values()
+        for silence in node.silences
+    ]
     if shows_tasks:
         lines += [
             f"{format_time(task.span.start)}     task {task.type} {task.id} on {task.node} "

@@ -18,6 +18,7 @@ SITUATIONS = {
     "backup job without its storage",
     "crash after a bulk shutdown by root",
     "reused ID",
+    "silent network cards",
     "dead guest whose start is forgotten",
     "dead guest whose stop is older than the tasks",
     "dead guest with a long task",
@@ -31,6 +32,8 @@ def find_situations(history: History) -> Iterator[str]:
     shutdowns = [fact for fact in facts if fact.verb is Verb.NODE_SHUTDOWN]
     if any(node.in_maintenance for node in history.nodes.values()):
         yield "maintenance"
+    if any(s.end > history.now - DAY for node in history.nodes.values() for s in node.silences):
+        yield "silent network cards"
     for fact in facts:
         is_in_shutdown = any(shutdown.span.has(fact.span.start) for shutdown in shutdowns)
         if fact.verb is Verb.HA_RECOVERY:

@@ -22,8 +22,10 @@ def api() -> Api:
     """Provide a history in which VM 100 (db-01) replaced the busy VM 100 (web-00) at 03:00.
 
     bob backed the new VM up at 04:00 and 05:00, and shut it down at 06:00. pve1 rebooted at 08:00.
+    Its network cards sent nothing from 01:00 to 02:00 and from 09:00 to 10:00.
     """
     node = Node("pve1")
+    node.silences = [Span(MIDNIGHT + hour * HOUR, MIDNIGHT + (hour + 1) * HOUR) for hour in (1, 9)]
     sim = Simulation(History(9, MIDNIGHT - 2 * DAY, NOW, {"pve1": node}), Random(1))
     node_actions.boot(sim, node)
     old = guest_actions.create(sim, "pve1", "alice@pve", "qemu", starts=True)
@@ -82,6 +84,11 @@ def machine(**fields: object) -> Row:
     return {"summary": "", "machines": [row | fields]}
 
 
+def silent_node(times: str) -> Row:
+    text = times and f"it was running, but its own network cards sent nothing: {times}"
+    return {"nodes": [{"node": "pve1", "status": "online", "usage": {"network_silence": text}}]}
+
+
 def event(hour: int, text: str, until: int = 0, **fields: object) -> Row:
     time, end = MIDNIGHT + hour * HOUR, MIDNIGHT + (until or hour) * HOUR + 60
     row = {"time": time, "end_time": end, "user": None, "vm_ids": [100, 101], "succeeded": None}
@@ -103,6 +110,14 @@ TRUE_AND_FALSE = {
     "silence": [
         machine(usage={"silence": silence})
         for silence in (None, {"since": MIDNIGHT + 4 * HOUR, "until": MIDNIGHT + 5 * HOUR})
+    ],
+    "network silence": [
+        silent_node(f"today 09:00 to today {end}, today 01:00 to today 02:00")
+        for end in ("10:00", "11:00")
+    ],
+    "earlier network silences": [
+        silent_node(f"today 09:00 to today 10:00, and {count}")
+        for count in ("1 earlier time", "2 earlier times")
     ],
     # No task is missing here, so a warning does not excuse the figures of the earlier VM 100.
     "unconfirmed stop time": [
@@ -200,6 +215,15 @@ def test_an_unknown_claim_about_the_past_is_unreadable(api: Api, data: Row, text
 )
 def test_a_missing_statement_is_an_omission(api: Api, data: Row, text: str) -> None:
     assert list_kinds(api, data, text) == {Kind.OMISSION}
+
+
+@pytest.mark.parametrize("times", ["", "today 01:00 to today 02:00", "today 09:00 to today 10:00"])
+def test_a_missing_network_silence_is_an_omission(api: Api, times: str) -> None:
+    assert list_kinds(api, silent_node(times)) == {Kind.OMISSION}
+
+
+def test_a_node_that_was_off_is_not_silent(ha_api: Api) -> None:
+    assert Kind.FALSE in list_kinds(ha_api, silent_node("today 07:10 to today 07:50"))
 
 
 def test_a_stop_without_the_start_that_ended_it_is_an_omission(ha_api: Api) -> None:

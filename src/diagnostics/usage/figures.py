@@ -62,7 +62,7 @@ def format_usage(usage: Usage, period: Period) -> str:
     """Format usage as one line. Example: CPU average 12%, peak 97% at 02:10; memory ..."""
     metrics = (_format_metric(usage, metric) for metric in METRIC_LABELS)
     limits = format_data_limits(usage, period)
-    silence = format_silence(usage)
+    silence = usage.network_silence or format_silence(usage)  # of a node, or of a VM
     return join_present(*metrics, silence, _format_root_disk(usage), limits, separator="; ")
 
 

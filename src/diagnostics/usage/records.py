@@ -16,6 +16,7 @@ from ...transport.connection import parse_node_from_path
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
+from .network_silence import NetworkSilences, detect_network_silences
 from .peaks import Peak, detect_peaks, rank_peaks
 from .root_disk import RootDisk, parse_root_disk
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
@@ -51,6 +52,7 @@ class Record(NamedTuple):
     during_peaks: dict[Peak, UsageSummary]  # see MachineQuery
     root_disk: RootDisk | None = None
     silence: Span | None = None
+    network_silences: NetworkSilences | None = None  # only of a node
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
@@ -91,7 +93,8 @@ def fetch_node_records(
         highest = maxima.get(path)
         peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
         exact = summary.with_maxima(summarize(highest)) if highest else summary
-        records[path] = Record(exact, detect_steps(samples), {})
+        silences = detect_network_silences(samples)
+        records[path] = Record(exact, detect_steps(samples), {}, network_silences=silences)
     return records, rank_peaks(peaks)
 
 

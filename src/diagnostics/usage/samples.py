@@ -36,7 +36,7 @@ class Metric(StrEnum):
     MEMORY_RATIO = auto()  # a fraction, without the ZFS ARC; nodes only, since Proxmox VE 9
     DISK = auto()  # bytes per second, read and written; machines only
     NETWORK = auto()  # bytes per second, received and sent
-    NETWORK_OUT = auto()  # bytes per second, sent; machines only
+    NETWORK_OUT = auto()  # bytes per second, sent
 
 
 class Samples(NamedTuple):
@@ -168,6 +168,7 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
         Metric.CPU: cpu,
         Metric.CORES: _combine_columns(mul, cpu, parse_column("maxcpu")),
         Metric.NETWORK: _combine_columns(combine, parse_column("netin"), sent),
+        Metric.NETWORK_OUT: sent,
     }
     if any("memused" in row or "iowait" in row for row in rows):  # a node
         memory = parse_column("memused")
@@ -188,7 +189,6 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
     return columns | {
         Metric.MEMORY: memory,
         Metric.DISK: _discard_glitches(disk),
-        Metric.NETWORK_OUT: sent,
     }
 
 

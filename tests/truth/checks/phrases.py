@@ -171,6 +171,8 @@ NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU[^.]*")
 NO_TASK_RAN = re.compile(r"No task was running")
 ONLY_SHORT_TASKS = re.compile(r"Only short tasks ran")
 RUNNING_TASKS = re.compile(r"Running: [^.]*")
+NETWORK_SILENCE = re.compile(r"it was running, but its own network cards sent nothing: [^;]*")
+EARLIER_TIMES = re.compile(r"and (?P<count>\d+) earlier times?")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 
 # What the other checks read.
@@ -178,7 +180,7 @@ READ_ELSEWHERE = (
     *(STOP_MODE_TALLY, MACHINE_TALLY, FAILED_MACHINES, NO_BACKUP_ON_RECORD, NO_KNOWN_BACKUP),
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
-    *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED),
+    *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,

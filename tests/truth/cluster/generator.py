@@ -3,7 +3,17 @@
 from random import Random
 
 from tests.truth.cluster import backups, incidents, node_actions
-from tests.truth.cluster.history import DAY, HOUR, MINUTE, ROOT, ZONE, BackupJob, History, Node
+from tests.truth.cluster.history import (
+    DAY,
+    HOUR,
+    MINUTE,
+    ROOT,
+    ZONE,
+    BackupJob,
+    History,
+    Node,
+    Span,
+)
 from tests.truth.cluster.simulation import Simulation
 
 EARLIEST_NOW = 1_799_535_600  # 2027-01-10 00:00 in the cluster's time zone
@@ -11,6 +21,8 @@ LENGTHS = (8 * HOUR, 2 * DAY, 5 * DAY, 12 * DAY, 40 * DAY)
 DAILY_RUN_SECONDS = (5 * MINUTE, 10 * MINUTE, 2 * HOUR, 9 * HOUR)
 HIDDEN_CRASH_AGES = (2 * HOUR, 7 * HOUR, 31 * HOUR, 3 * DAY, 9 * DAY)
 HIDDEN_CRASH_SEEDS = (4, 5, 10, 12, 14, 24, 26, 30, 33, 34)  # a seed's last two digits
+FIRST_SEED_WITH_SILENCES = 1_000_000
+SILENCE_SECONDS = (10 * MINUTE, 40 * MINUTE, 3 * HOUR, 8 * HOUR, 2 * DAY)
 
 
 def generate_history(seed: int) -> History:
@@ -35,6 +47,8 @@ def generate_history(seed: int) -> History:
     history.now = max(now, sim.time) + 20
     if sim.chance(0.15):
         _freeze_a_vm(sim)
+    if seed >= FIRST_SEED_WITH_SILENCES and len(nodes) == 1:  # a cluster would lose the node
+        _silence_network_cards(sim)
     history.facts.sort(key=lambda fact: fact.span.start)
     return history
 
@@ -93,6 +107,16 @@ def _schedule_hidden_crash(sim: Simulation) -> None:
     times = [sim.history.now - age for age in HIDDEN_CRASH_AGES]
     action = sim.random.choice((incidents.crash_on_busy_node, incidents.crash_during_hung_backup))
     sim.schedule(sim.random.choice([time for time in times if time > sim.time]), action)
+
+
+def _silence_network_cards(sim: Simulation) -> None:
+    """Let the network cards of a standalone host send nothing at times, also across its reboots."""
+    history, random = sim.history, sim.random
+    (node,) = history.nodes.values()
+    for _ in range(random.choice((1, 4, 12))):
+        oldest = max(history.start, history.now - random.choice((DAY, 7 * DAY, 40 * DAY)))
+        start = random.randrange(oldest, history.now)
+        node.silences.append(Span(start, start + random.choice(SILENCE_SECONDS)))
 
 
 def _freeze_a_vm(sim: Simulation) -> None:

@@ -134,6 +134,7 @@ class Guest:
 class Node:
     name: str
     uptimes: list[Span] = field(default_factory=list)  # from each boot to the loss of power
+    silences: list[Span] = field(default_factory=list)  # its network cards send nothing
     in_maintenance: bool = False
     has_backup_storage: bool = True
 

@@ -50,7 +50,8 @@ def measure_node(history: History, node: str, time: int) -> Values:
     cores = sum(guest.cpu_at(time) * guest.cores for guest in guests)
     memory = NODE_OWN_MEMORY + sum(guest.memory for guest in guests)
     values = {"cpu": min(1, NODE_OWN_CPU + cores / NODE_CORES), "maxcpu": NODE_CORES}
-    values |= {"loadavg": cores, "iowait": 0.002, "netin": 40_000, "netout": 40_000}
+    sent = 0 if any(silence.has(time) for silence in history.nodes[node].silences) else 40_000
+    values |= {"loadavg": cores, "iowait": 0.002, "netin": 40_000, "netout": sent}
     values |= {"memtotal": NODE_MEMORY, "memused": memory, "swaptotal": 0, "swapused": 0}
     values |= {"roottotal": DISK_SIZE, "rootused": DISK_SIZE // 10}
     if history.version == 9:
@@ -83,7 +84,8 @@ def list_node_segments(history: History, node: str) -> list[Segment]:
 def list_changes(history: History, guests: Iterable[Guest]) -> set[int]:
     """Return all times at which a figure of these guests, or of their nodes, can change."""
     uptimes = [uptime for node in history.nodes.values() for uptime in node.uptimes]
-    spans: list[Span] = [*uptimes]
+    silences = [silence for node in history.nodes.values() for silence in node.silences]
+    spans: list[Span] = [*uptimes, *silences]
     times = {0, FOREVER, *(uptime.start + PVESTATD_DELAY for uptime in uptimes)}
     for guest in guests:
         spans += [guest.life, *guest.runs, *guest.backup_processes, *guest.bursts]
