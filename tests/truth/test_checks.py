@@ -85,7 +85,7 @@ def machine(**fields: object) -> Row:
 
 
 def silent_node(times: str) -> Row:
-    text = times and f"it was running, but its own network cards sent nothing: {times}"
+    text = times and f"the node was running, but its own network cards sent nothing: {times}"
     return {"nodes": [{"node": "pve1", "status": "online", "usage": {"network_silence": text}}]}
 
 

@@ -50,7 +50,7 @@ def describe_network_silences(silences: NetworkSilences, times: TimeFormatter) -
     text = ", ".join(_format_span(span, silences.measured, times) for span in listed)
     if earlier_count := len(silences.spans) - len(listed):
         text += f", and {pluralize(earlier_count, 'earlier time')}"
-    return f"it was running, but its own network cards sent nothing: {text}"
+    return f"the node was running, but its own network cards sent nothing: {text}"
 
 
 def _format_span(span: Span, measured: Span, times: TimeFormatter) -> str:

@@ -19,7 +19,7 @@ from tests.support.rrd import (
 )
 from tests.support.scenarios import NOW
 
-STATEMENT = "it was running, but its own network cards sent nothing: "
+STATEMENT = "the node was running, but its own network cards sent nothing: "
 TODAY = NOW - NOW % DAY  # Thursday; it is 19:03 now
 NODE = {"cpu": 0.1, "maxcpu": 4, "mem": MIB, "maxmem": 8 * MIB, "disk": MIB, "maxdisk": 8 * MIB}
 SENDING = [500] * 10
