@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import NODES, set_response
+from tests.support.overrides import NODES, set_machine, set_response
 from tests.support.periods import list_section
 from tests.support.scenarios import HOUR, NOW
 from tests.support.tasks import add_backup_task
@@ -101,6 +101,30 @@ def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
         machine.pop("unused_disks", None)
     assert answer.data["machines"] == before.data["machines"]
     assert "unused" not in f"{before.text} {before.data}".lower()
+
+
+@pytest.mark.parametrize("template", [0, 1])
+def test_a_stopped_vm_and_a_template_have_their_unused_disks_too(ask, template):
+    answer = ask(
+        set_machine("qemu/101", status="stopped", template=template),
+        set_response("/nodes/pve1/qemu/101/config", {"unused0": "local-lvm:vm-101-disk-0"}),
+        tool="list_machines",
+        details=True,
+    )
+    (machine,) = (row for row in answer.data["machines"] if "unused_disks" in row)
+    assert (machine["vm_id"], machine["unused_disks"]) == (101, ["unused0 on local-lvm"])
+    assert 'Unused disks on storage "local-lvm": VM 101 ' in answer.text
+
+
+def test_no_configuration_is_read_from_a_node_that_did_not_list_its_vms(ask):
+    answer = ask(
+        set_config(unused0="local-lvm:vm-100-disk-0"),
+        set_response("/nodes/pve1/qemu", None, 500),
+        tool="list_machines",
+        details=True,
+    )
+    assert "unused" not in answer.text.lower()
+    assert "Storages are unknown for " in answer.text
 
 
 def test_an_incomplete_configuration_gives_no_unused_disks(ask):
