@@ -75,6 +75,23 @@ def ha_api() -> Api:
     return Api(sim.history)
 
 
+@pytest.fixture(scope="module")
+def cut_off_api() -> Api:
+    """Provide a cluster in which pve2 lost contact at 04:00, and was reset at 08:00.
+
+    VM 100 (web-00) ran on pve2 until the reset, and stayed off.
+    """
+    nodes = {name: Node(name) for name in ("pve1", "pve2", "pve3")}
+    sim = Simulation(History(9, MIDNIGHT - 2 * DAY, NOW, nodes), Random(1))
+    for node in nodes.values():
+        node_actions.boot(sim, node)
+    guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True).onboot = False
+    sim.time = MIDNIGHT + 4 * HOUR
+    node_actions.lose_contact_until_reset(sim, nodes["pve2"], 4 * HOUR)
+    sim.run_until(NOW)
+    return Api(sim.history)
+
+
 def note(text: str) -> Row:
     return {"notes": [text]}
 
@@ -161,6 +178,36 @@ TRUE_AND_FALSE_UNDER_HA = {
     ],
     "time of a crash": [event(hour, "pve1 went down without a shutdown") for hour in (7, 8)],
 }
+LOST = "pve2 went down or lost contact without a shutdown"
+ON_PVE2 = {"name": "web-00", "node": "pve2"}
+WITH_NODE_OR_BEFORE = "went down with the node, or before it"
+TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
+    "crash": [event(4, text) for text in (LOST, "pve2 went down without a shutdown")],
+    "early loss": [event(hour, LOST) for hour in (4, 3)],
+    "late loss": [event(hour, LOST) for hour in (4, 6)],
+    "stop": [
+        event(4, f"{LOST}; {WEB} stopped {when}")
+        for when in ("at about 04:00 or later", "then or just before")
+    ],
+    "early stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 3)],
+    "late stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 9)],
+    "finding": [
+        note(f"{WEB} stopped at about 04:00 (8 h ago){later}: {WITH_NODE_OR_BEFORE}.")
+        for later in (" or later", "")
+    ],
+    "time in a finding": [
+        note(f"{WEB} stopped at about 0{hour}:00 or later: {WITH_NODE_OR_BEFORE}.")
+        for hour in (4, 6)
+    ],
+    "row": [
+        machine(**ON_PVE2, off_since=MIDNIGHT + 4 * HOUR, off_since_time=f"about then{later}")
+        for later in (" or later", "")
+    ],
+    "time in a row": [
+        machine(**ON_PVE2, off_since=MIDNIGHT + hour * HOUR, off_since_time="about then or later")
+        for hour in (4, 6)
+    ],
+}
 OMISSION_NOTE = "Not listed: 9 more events, including 2 failed or disruptive."
 
 
@@ -176,6 +223,13 @@ def test_a_true_statement_passes_and_its_false_twin_fails(api: Api, ha_api: Api,
     true, false = (TRUE_AND_FALSE | TRUE_AND_FALSE_UNDER_HA)[name]
     assert list_kinds(api, true) == set()
     assert Kind.FALSE in list_kinds(api, false)
+
+
+@pytest.mark.parametrize("name", TRUE_AND_FALSE_AFTER_LOST_CONTACT)
+def test_the_words_for_a_lost_contact_need_a_true_time(cut_off_api: Api, name: str) -> None:
+    true, false = TRUE_AND_FALSE_AFTER_LOST_CONTACT[name]
+    assert list_kinds(cut_off_api, true) == set()
+    assert Kind.FALSE in list_kinds(cut_off_api, false)
 
 
 def test_a_qualifier_fails_if_nothing_is_missing(ha_api: Api) -> None:

@@ -3,6 +3,7 @@
 Each of these facts is derived only here. Rules, rows, the timeline and usage read them.
 
 - `boots`, `outages`: when a node booted or was down, and whether it shut down or crashed.
+- `lost_contact`: whether a node and its guests may have kept running after their metrics ended.
 - `lifetimes`: which machine had an ID at a time, which tasks and backups are its own, and which
   tasks are steps of a migration or carry out an HA request.
 - `clones`, `migrated_copies`: whether a machine is a new clone, or what a remote migration left.

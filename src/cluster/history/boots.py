@@ -168,6 +168,19 @@ def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None
     return next((boot for boot in fetch_boots(history, node) if boot.time > time), None)
 
 
+def has_unclean_boot_between(history: TaskHistory, node: str, start: float, end: float) -> bool:
+    """Whether the tasks alone show such a boot. Unlike `fetch_boots`, this costs no request."""
+    was_shut_down = False
+    for job in history.list_jobs(node):
+        if job.type == "startall" and job.is_by_root:
+            if start < job.start_time - job.node_uptime <= end:
+                return not was_shut_down
+            was_shut_down = False
+        elif is_shutdown_task(job):
+            was_shut_down = True
+    return False
+
+
 def probe_booting(history: TaskHistory, node: str) -> bool:
     """Return True if a node has just booted and has not finished starting its machines."""
     if node in history.reader.offline or not (boots := fetch_boots(history, node)):

@@ -13,6 +13,7 @@ from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
+from .lost_contact import probe_may_have_run_on
 from .runs import Run
 from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 from .stretches import build_stretches_endpoint, choose_timeframes
@@ -23,7 +24,8 @@ class Outage(NamedTuple):
 
     Attributes:
         shutdown: The stopall task with which the outage began. None after a crash.
-        window: When the outage began. Without a shutdown, this is an estimate.
+        window: When the outage began. Without a shutdown, this is an estimate. If it is
+            open-ended, the node may only have lost contact then.
         boot: The boot that ended the outage, or None if the node is still offline.
     """
 
@@ -57,23 +59,38 @@ def fetch_outages(
             ends.append((node, shutdown, None))
 
     queries = [_build_query(history, node, boot) for node, shutdown, boot in ends if not shutdown]
-    windows = iter(fetch_stop_windows(reader, queries, timeframes))
+    estimates = zip(queries, fetch_stop_windows(reader, queries, timeframes), strict=True)
     outages = []
     for node, shutdown, boot in ends:
         if shutdown:
             time = shutdown.start_time
             window = StopWindow(time, time, time, time)
         else:
-            window = next(windows).cut_off
+            query, window = next(estimates)
+            window = _fetch_crash_window(history, query.run, window) if boot else window.cut_off
         outages.append(Outage(node, shutdown, window, boot))
     return outages
 
 
-def probe_down_at(history: TaskHistory, node: str, time: float) -> bool:
-    """Whether a node is known to have been down at a time."""
+def _fetch_crash_window(history: TaskHistory, run: Run, window: StopWindow) -> StopWindow:
+    """Return when a node's metrics ended, or else the range from its last task to its boot.
+
+    `run` begins with that task. A task proves that the node still ran, but not that it had contact.
+    """
+    if window.begins_after_metrics:
+        return window
+    if not probe_may_have_run_on(history, run.node, window):
+        return window.cut_off
+    if window.earliest == run.start and not window.cut_off.is_exact:
+        return window  # coarse rows do not show whether the task came after the loss of contact
+    return window.cut_off._replace(is_open_ended=True)
+
+
+def probe_offline_at(history: TaskHistory, node: str, time: float) -> bool:
+    """Whether a node was down or cut off at a time: it had shut down, or had gone silent."""
     timeframes = list(choose_timeframes(history.reader.now, 0))  # it may have begun long before
     outages = fetch_outages(history, [node], time, timeframes)
-    return any(outage.window.latest <= time for outage in outages)
+    return any(outage.window.metrics_end <= time for outage in outages)
 
 
 def fetch_contact_losses(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:

@@ -29,6 +29,8 @@ class StopWindow(NamedTuple):
         is_unread: The request for the RRD data failed.
         covers_start: The data shows the time at which the run would have begun.
         short_run_end: The end of the last run that was ignored as a possible backup, or 0.
+        begins_after_metrics: The metrics had ended over a row before the run's start task began.
+        is_open_ended: The run may have outlasted its metrics, until its node's next boot.
     """
 
     time: int
@@ -38,6 +40,8 @@ class StopWindow(NamedTuple):
     is_unread: bool = False
     covers_start: bool = False
     short_run_end: int = 0
+    begins_after_metrics: bool = False
+    is_open_ended: bool = False
 
     @property
     def may_have_run_later(self) -> bool:
@@ -120,6 +124,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
     time = 0
     earliest = run.start
     short_run_end = window.short_run_end
+    begins_after_metrics = False
     stopped_at = unmeasured_at = math.inf
     for stretch in stretches:
         # Only the rows that lie within the run count: the others may show another run.
@@ -128,6 +133,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         end = min(stretch.end, int(run.end - (run.end - stretch.start) % step))
         if run.start_task and stretch.start < run.start <= min(stretch.end, end):
             time = start  # the machine ran at the start, even if too briefly for a row
+            begins_after_metrics = stretch.is_running is None and run.start > stretch.start + step
         if start >= end:
             continue
         was_off = stopped_at < math.inf or not time
@@ -144,6 +150,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         if stretch.is_running and not (is_backup or may_be_backup or is_filled_gap):
             time = end
             earliest = end - margin
+            begins_after_metrics = False
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
             unmeasured_at = min(unmeasured_at, start + margin)
@@ -160,6 +167,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         metrics_end,
         covers_start=window.covers_start or any(_covers(s, run.start) for s in stretches),
         short_run_end=short_run_end,
+        begins_after_metrics=begins_after_metrics,
     )
 
 

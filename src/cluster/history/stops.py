@@ -42,6 +42,7 @@ from .lifetimes import (
     get_lifetime,
     may_be_former_machine,
 )
+from .lost_contact import probe_may_have_run_on
 from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
 from .running_tasks import probe_excused_by_task
 from .runs import (
@@ -379,10 +380,12 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
 
     boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
+    window = window._replace(is_open_ended=probe_may_have_run_on(history, run.node, window))
     # A node that shuts down stops each running machine with a task.
     if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
-        return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, window.cut_off)
+        bounds = window if window.is_open_ended else window.cut_off
+        return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, bounds)
     if _may_have_been_recovered(history, machine, run.start if boot_time else window.earliest):
         return stop
     if is_last and probe_excused_by_task(history, machine):
@@ -390,7 +393,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     # A clone has no task at all: the clone task has the ID of its source.
     if not (window.time or run in fetch_runs(history, machine)):
         return _classify_stop_without_run(history, stop, window)
-    return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+    stop = stop._replace(node_boot_time=boot_time, window=window)
+    return _fetch_task_behind_stop(history, stop, window)
 
 
 def _classify_stop_without_run(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:

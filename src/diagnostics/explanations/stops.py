@@ -3,6 +3,7 @@
 import math
 
 from ...cluster.history.lifetimes import format_user
+from ...cluster.history.stop_times import StopWindow
 from ...cluster.history.stops import SHUTDOWN_TIMEOUT_STATUSES, Stop, StopCause
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_types import Operation
@@ -52,16 +53,21 @@ def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> 
 
 
 def format_stop_uncertainty(stop: Stop) -> str:
-    """Return the qualifiers that follow the time of a stop, each after a comma."""
+    """Return the qualifiers that follow the time of a stop. Example: ", give or take 6 h"."""
+    if stop.window and stop.window.is_open_ended:
+        margin = _format_margin(stop.time, stop.window.cut_off)
+        text = f"{margin}, or later" if margin else " or later"
+    else:
+        text = _format_margin(stop.time, stop.window)
     # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
-    return _format_margin(stop) + (", unconfirmed" if stop.cause is StopCause.UNKNOWN else "")
+    return text + (", unconfirmed" if stop.cause is StopCause.UNKNOWN else "")
 
 
-def _format_margin(stop: Stop) -> str:
-    """Say how far off a coarse estimate of a stop's time can be. Example: ", give or take 6 h"."""
-    if not stop.window or stop.window.is_exact:
+def _format_margin(time: int, window: StopWindow | None) -> str:
+    """Say how far off a coarse estimate of a time can be."""
+    if not window or window.is_exact:
         return ""
-    margin = max(stop.time - stop.window.earliest, stop.window.latest - stop.time)
+    margin = max(time - window.earliest, window.latest - time)
     unit = DAY if margin > DAY else HOUR if margin > HOUR else MINUTE
     return f", give or take {format_duration(math.ceil(margin / unit) * unit)}"
 
@@ -88,6 +94,8 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"the {task.label} by {format_user(task, stop.machine)} is still running"
     if stop.cause is StopCause.RESTORED and stop.may_have_run:
         return "no start is on record since it was restored"
+    if stop.cause is StopCause.WITH_NODE and stop.window and stop.window.is_open_ended:
+        return "went down with the node, or before it"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.expired_request:

@@ -10,7 +10,7 @@ from ...cluster.backups.backups import BackupJob, DueBackups
 from ...cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
 from ...cluster.backups.search import find_start_of_backup_record
 from ...cluster.history.lifetimes import find_node_at
-from ...cluster.history.outages import probe_down_at
+from ...cluster.history.outages import probe_offline_at
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.vzdump_log import BackupLog
@@ -107,10 +107,10 @@ def _explain_downtime(history: TaskHistory, job: BackupJob, group: list[BackupOu
     if parse_bool(job.row.get("repeat-missed")):
         return ""
     nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
-    down = sorted(n for n in nodes if n and probe_down_at(history, n, job.last_due))
-    if not down:
+    offline = sorted(n for n in nodes if n and probe_offline_at(history, n, job.last_due))
+    if not offline:
         return ""
     return (
-        f"{join_truncated(down)} {inflect(down, 'was', 'were')} down at the due time. The job "
-        'option "Repeat missed" catches up after future downtime.'
+        f"{join_truncated(offline)} {inflect(offline, 'was', 'were')} offline at the due time. The "
+        'job option "Repeat missed" catches up after future downtime.'
     )

@@ -137,6 +137,11 @@ class Entry:
         return self.time, self.end_time
 
     @property
+    def is_open_ended(self) -> bool:
+        """Whether the node or machine may have kept running after its metrics ended."""
+        return bool(self.window and self.window.is_open_ended)
+
+    @property
     def is_long(self) -> bool:
         """Whether the action has ended, and took long enough for its end time to matter."""
         return self.end_time - self.time >= LONG_ACTION_SECONDS and not self.is_running

@@ -187,6 +187,7 @@ def _build_action_key(entry: Entry) -> Hashable:
             node,
             entry.is_running,
             is_exact,
+            entry.is_open_ended,
         )
     type_info = task.type_info
     error = task.status if entry.is_sample else entry.error  # as for the rest of its series

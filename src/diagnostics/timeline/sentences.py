@@ -219,16 +219,31 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
-    nodes = format_nodes(group)
     boot = group[0].boot
-    text = f"{nodes} went {'down' if boot else 'offline'} without a shutdown"
-    text += format_repetitions(group)
+    action = "went down" if boot else "went offline"
+    if group[0].is_open_ended:
+        action += " or lost contact"
+    text = f"{format_nodes(group)} {action} without a shutdown{format_repetitions(group)}"
     if boot and group[0].outlasts_period:
         text += f", and booted again {formatter.times.format_moment(boot.time)}"
-    for event_type, when in WHEN_BY_STOP_TYPE.items():
-        if stops := [s for entry in group for s in entry.subtasks if s.type is event_type]:
+    subtasks = [subtask for entry in group for subtask in entry.subtasks]
+    stops_by_time = {
+        when: [stop for stop in subtasks if stop.type is event_type and not stop.is_open_ended]
+        for event_type, when in WHEN_BY_STOP_TYPE.items()
+    }
+    if open_ended := [stop for stop in subtasks if stop.is_open_ended]:
+        earliest = min(map(_choose_earliest_time, open_ended))
+        moment = formatter.times.format_moment(earliest, is_estimate=True)
+        stops_by_time[f"{moment} or later"] = open_ended
+    for when, stops in stops_by_time.items():
+        if stops:
             text += f"; {formatter.format_machines(stops)} stopped {when}"
     return text
+
+
+def _choose_earliest_time(stop: Entry) -> int:
+    """Return the time of a stop's last RRD row, or its earliest time if the rows are coarse."""
+    return stop.window.time if stop.window and stop.window.cut_off.is_exact else stop.time
 
 
 def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:

@@ -214,6 +214,8 @@ def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None
     """Return None for a stop that a task shows, or that is older than its node's tasks."""
     if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
         return InferredEvent.STOP_BEFORE_BOOT
+    if stop.cause is StopCause.WITH_NODE and stop.window and stop.window.is_open_ended:
+        return InferredEvent.STOP_BEFORE_BOOT
     if is_unexplained_on_its_node(history, stop) and not fetch_excuse(history, stop.machine, stop):
         return InferredEvent.UNEXPLAINED_STOP
     return EVENT_TYPE_BY_STOP_CAUSE.get(stop.cause)

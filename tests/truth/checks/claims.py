@@ -98,8 +98,13 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
             yield from _split_list(case, clause.text, whole)
         if phrases.OR_EARLIER.search(clause.text):
             claim = replace(claim, span=Span(case.history.start, claim.span.end))
+        is_open_ended = bool(phrases.OR_LATER.search(clause.text))
+        if is_open_ended and is_event and default.span.seconds > CLOCK_TOLERANCE:
+            # An event with a range gives the earliest time of its stops.
+            claim = replace(claim, span=Span(claim.span.start, default.span.end))
         for verbs in clause.guest_phrases:
-            yield from _split_list(case, clause.text, replace(claim, verbs=verbs))
+            allowed = verbs | {Verb.CUT_OFF_WITH_NODE} if is_open_ended else verbs
+            yield from _split_list(case, clause.text, replace(claim, verbs=allowed))
 
 
 def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:

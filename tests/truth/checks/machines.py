@@ -68,10 +68,18 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     else:
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
         tolerance = 2 * MINUTE + case.parse_margin(row.get("off_since_time") or "", stop.start)
-        if off_since and abs(off_since - stop.start) > tolerance:
+        times = [stop.start]
+        if phrases.OR_LATER.search(row.get("off_since_time") or ""):
+            times += _list_contact_losses_in_last_run(case, guest)
+        if off_since and all(abs(off_since - time) > tolerance for time in times):
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
         yield from check_claims(case, text, parse_claims(case, cause, default))
+
+
+def _list_contact_losses_in_last_run(case: Case, guest: Guest) -> list[int]:
+    losses = (f for f in case.history.facts if (f.guest, f.verb) == (guest, Verb.CUT_OFF_WITH_NODE))
+    return [loss.span.start for loss in losses if guest.runs[-1].has(loss.span.start)]
 
 
 def _check_unconfirmed_stop(case: Case, row: Row, guest: Guest, text: str) -> Iterator[Fault]:

@@ -22,6 +22,8 @@ _BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 NODE_PHRASES: dict[str, set[Verb]] = {
     rf"losing node {_NODES}": _OUTAGE,
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
+    rf"{_NODES} went down or lost contact without a shutdown": {Verb.CRASH, Verb.CONTACT_LOSS},
+    rf"{_NODES} (?:was|were) offline at the due time": _OUTAGE | {Verb.DISCONNECTION},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
@@ -53,6 +55,8 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"Reset or restarted again and again": {Verb.REBOOT, Verb.SHUTDOWN, Verb.FORCE_STOP},
     r"stopped (?:then|when node.*) or just before": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
     r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
+    r"stopped (?:on \S+ )?at about \S+ or later$": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
+    r"went down with the node, or before it": _WITHOUT_TASK,
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
         Verb.DOWN_WITH_NODE,
         Verb.SHUTDOWN_WITH_NODE,
@@ -108,6 +112,7 @@ RANGE_JOINER = re.compile(r" (?:to|and) ")
 COUNT = re.compile(r"(?P<least>\d+) (?:or more )?times|twice")
 BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
+OR_LATER = re.compile(r"or later")  # the time is that of the stop, or of a loss of contact
 AT_LEAST = re.compile(r"[Aa]t least|or more")
 # What an answer may say only if a response was lost, a node is offline or a list was cut.
 QUALIFIER = re.compile(

@@ -32,7 +32,8 @@ def run_job(sim: Simulation, fails_early: bool = False) -> None:
     exclusions = f" --exclude {','.join(map(str, job.excluded))}" if job.excluded else ""
     options = f"--all 1 --storage {STORAGE} --mode {job.mode}{exclusions} --compress zstd --quiet 1"
     for node in history.nodes.values():
-        if node.is_up and history.is_quorate and node.name not in sim.backup_queues:
+        has_quorum = history.is_quorate and not node.is_cut_off(sim.time)
+        if node.is_up and has_quorum and node.name not in sim.backup_queues:
             guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
             task = _begin_task(sim, node.name, guests, ROOT)
             job.tasks.append(task)

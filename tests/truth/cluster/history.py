@@ -135,12 +135,16 @@ class Node:
     name: str
     uptimes: list[Span] = field(default_factory=list)  # from each boot to the loss of power
     silences: list[Span] = field(default_factory=list)  # its network cards send nothing
+    disconnections: list[Span] = field(default_factory=list)  # it runs, but is cut off
     in_maintenance: bool = False
     has_backup_storage: bool = True
 
     @property
     def is_up(self) -> bool:
         return bool(self.uptimes) and self.uptimes[-1].end == FOREVER
+
+    def is_cut_off(self, time: int) -> bool:
+        return any(span.has(time) for span in self.disconnections)
 
 
 class Verb(Enum):
@@ -163,6 +167,7 @@ class Verb(Enum):
     DOWN_WITH_NODE = auto()  # in a power loss
     STOP_BEFORE_CRASH = auto()  # lasts from a stop to its node's power loss, minutes later
     SHUTDOWN_WITH_NODE = auto()
+    CUT_OFF_WITH_NODE = auto()  # the guest runs on, until the node is reset
     HA_RESTART = auto()
     HA_RECOVERY = auto()
     # Nodes
@@ -171,6 +176,8 @@ class Verb(Enum):
     POWER_LOSS = auto()  # lasts until the next boot
     CRASH = auto()  # the moment at which a power loss begins
     BOOT_AFTER_CRASH = auto()  # the moment at which it ends
+    CONTACT_LOSS = auto()  # the moment at which a node is cut off, until it is reset
+    DISCONNECTION = auto()  # lasts from then until the reset
     BULK_START = auto()
     BULK_SHUTDOWN = auto()
     BACKUP_TASK = auto()

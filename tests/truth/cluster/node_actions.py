@@ -7,6 +7,7 @@ from tests.truth.cluster.simulation import Simulation
 FENCING_SECONDS = 130  # until HA starts the guests of a lost node elsewhere
 FAILOVER_SECONDS = 55  # the same after a shutdown, in which the node releases its lock
 JUST_BEFORE_SECONDS = 5 * MINUTE
+RESET_SECONDS = 30
 MAX_REBOOT_SECONDS = 100  # HA leaves the guests of a node that is back by then
 
 
@@ -107,6 +108,17 @@ def lose_power(sim: Simulation, node: Node, seconds_off: int) -> None:
     sim.history.facts.append(Fact(Verb.POWER_LOSS, outage, node.name))
     sim.history.facts.append(Fact(Verb.CRASH, Span(sim.time, sim.time), node.name))
     _power_off(sim, node, outage, seconds_off, FENCING_SECONDS)
+
+
+def lose_contact_until_reset(sim: Simulation, node: Node, seconds: int) -> None:
+    """Let the network card of a member without HA hang. The node and its guests keep running."""
+    node.disconnections.append(span := Span(sim.time, sim.time + seconds))
+    sim.history.facts.append(Fact(Verb.DISCONNECTION, span, node.name))
+    sim.history.facts.append(Fact(Verb.CONTACT_LOSS, Span(sim.time, sim.time), node.name))
+    for guest in sim.history.list_guests(node.name):
+        if guest.is_running:
+            sim.record(Verb.CUT_OFF_WITH_NODE, guest, sim.time)
+    sim.schedule(span.end, lose_power, node, RESET_SECONDS)
 
 
 def _power_off(sim: Simulation, node: Node, outage: Span, seconds_off: int, ha_delay: int) -> None:

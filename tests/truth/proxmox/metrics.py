@@ -17,7 +17,7 @@ Values = dict[str, float]
 
 def is_measured(history: History, node: str, time: int) -> bool:
     """Whether the entry node got a node's figures. It answers `rrddata` from its own files."""
-    return all(
+    return not history.nodes[node].is_cut_off(time) and all(
         any(up.start + PVESTATD_DELAY <= time < up.end for up in history.nodes[name].uptimes)
         for name in (node, ENTRY_NODE)
     )
@@ -85,7 +85,8 @@ def list_changes(history: History, guests: Iterable[Guest]) -> set[int]:
     """Return all times at which a figure of these guests, or of their nodes, can change."""
     uptimes = [uptime for node in history.nodes.values() for uptime in node.uptimes]
     silences = [silence for node in history.nodes.values() for silence in node.silences]
-    spans: list[Span] = [*uptimes, *silences]
+    disconnections = [span for node in history.nodes.values() for span in node.disconnections]
+    spans: list[Span] = [*uptimes, *silences, *disconnections]
     times = {0, FOREVER, *(uptime.start + PVESTATD_DELAY for uptime in uptimes)}
     for guest in guests:
         spans += [guest.life, *guest.runs, *guest.backup_processes, *guest.bursts]
