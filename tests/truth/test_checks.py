@@ -15,6 +15,7 @@ from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
 
 MIDNIGHT, NOW = EARLIEST_NOW, EARLIEST_NOW + 12 * HOUR
+NOTHING_COUNTED = "Proxmox counted nothing sent by the node's own network cards"
 
 
 @pytest.fixture(scope="module")
@@ -102,7 +103,7 @@ def machine(**fields: object) -> Row:
 
 
 def silent_node(times: str) -> Row:
-    text = times and f"the node was running, but its own network cards sent nothing: {times}"
+    text = times and f"the node was running, but {NOTHING_COUNTED}: {times}"
     return {"nodes": [{"node": "pve1", "status": "online", "usage": {"network_silence": text}}]}
 
 

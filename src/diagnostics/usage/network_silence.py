@@ -1,8 +1,11 @@
-"""Finds the times in which a running node sent nothing, which its average traffic would hide.
+"""Finds the times in which a running node's outgoing traffic was 0, which an average would hide.
 
 A node's `netout` is the sum of its own physical network cards (`update_node_status` in pvestatd),
 so the node may still have sent through a card that is passed through to a router VM. While a node
 is off, and when a reboot resets the counter, `netout` is unknown instead of 0.
+
+A card that Proxmox does not count looks silent too. Before 8.4.7, that is a card with a custom name
+such as lan0. In later versions of 8.4, it is a card that was added after pvestatd started.
 
 A coarse row is 0 only if all its known minutes are, but up to half of them can be unknown. Such a
 row can therefore hide a reboot, and a silence that is shorter than two rows can be missed.
@@ -20,7 +23,7 @@ MAX_LISTED_SILENCES = 3
 
 
 class NetworkSilences(NamedTuple):
-    """The times in which a node's own network cards sent nothing."""
+    """The times in which Proxmox counted nothing sent by a node's own network cards."""
 
     spans: list[Span]  # newest first
     measured: Span  # the period's data; a silence at either end may extend beyond it
@@ -50,7 +53,8 @@ def describe_network_silences(silences: NetworkSilences, times: TimeFormatter) -
     text = ", ".join(_format_span(span, silences.measured, times) for span in listed)
     if earlier_count := len(silences.spans) - len(listed):
         text += f", and {pluralize(earlier_count, 'earlier time')}"
-    return f"the node was running, but its own network cards sent nothing: {text}"
+    statement = "Proxmox counted nothing sent by the node's own network cards"
+    return f"the node was running, but {statement}: {text}"
 
 
 def _format_span(span: Span, measured: Span, times: TimeFormatter) -> str:

@@ -1,4 +1,4 @@
-"""Test the statement that a running node's own network cards sent nothing."""
+"""Test the statement that Proxmox counted nothing sent by a running node's network cards."""
 
 import pytest
 
@@ -19,7 +19,9 @@ from tests.support.rrd import (
 )
 from tests.support.scenarios import NOW
 
-STATEMENT = "the node was running, but its own network cards sent nothing: "
+STATEMENT = (
+    "the node was running, but Proxmox counted nothing sent by the node's own network cards: "
+)
 TODAY = NOW - NOW % DAY  # Thursday; it is 19:03 now
 NODE = {"cpu": 0.1, "maxcpu": 4, "mem": MIB, "maxmem": 8 * MIB, "disk": MIB, "maxdisk": 8 * MIB}
 SENDING = [500] * 10
@@ -116,7 +118,7 @@ def test_an_offline_node_keeps_its_silence(ask):
 
 def test_a_silence_is_no_problem_and_adds_no_other_sentence(ask):
     healthy, silent = (ask(set_silences(*hours), since="23h") for hours in ([], [(1, 7)]))
-    assert "sent nothing" not in f"{healthy.text} {healthy.data}"
+    assert "counted nothing" not in f"{healthy.text} {healthy.data}"
     assert silent.data | {"nodes": []} == healthy.data | {"nodes": []}
     (line,) = set(silent.text.splitlines()) - set(healthy.text.splitlines())
     assert line.endswith(f"; {STATEMENT}today 01:00 to today 07:00")
@@ -125,3 +127,9 @@ def test_a_silence_is_no_problem_and_adds_no_other_sentence(ask):
 def test_nothing_changes_without_a_period(ask):
     healthy, silent = (ask(set_silences(*hours)) for hours in ([], [(1, 20)]))
     assert (silent.text, silent.data) == (healthy.text, healthy.data)
+
+
+def test_a_healthy_host_whose_new_card_is_not_counted_gets_only_what_proxmox_counted(ask):
+    answer = ask(set_silences((9, 20)), since="23h")  # the card was renamed to lan0 at 09:00
+    assert get_stated_times(answer).endswith("today 19:03 (the period's last measurement)")
+    assert "cards sent nothing" not in f"{answer.text} {answer.data}"

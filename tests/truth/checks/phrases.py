@@ -176,7 +176,9 @@ NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU[^.]*")
 NO_TASK_RAN = re.compile(r"No task was running")
 ONLY_SHORT_TASKS = re.compile(r"Only short tasks ran")
 RUNNING_TASKS = re.compile(r"Running: [^.]*")
-NETWORK_SILENCE = re.compile(r"the node was running, but its own network cards sent nothing: [^;]*")
+NETWORK_SILENCE = re.compile(
+    r"the node was running, but Proxmox counted nothing sent by the node's own network cards: [^;]*"
+)
 EARLIER_TIMES = re.compile(r"and (?P<count>\d+) earlier times?")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 
