@@ -44,10 +44,17 @@ def format_repeat_count(count: int, is_minimum: bool) -> str:
 
 
 def format_bytes(total: float, used: float | None = None) -> str:
-    """Format a size in the unit that fits the total. Examples: 62.7 GiB, 12.4 of 62.7 GiB."""
+    """Format a size in the unit that fits the total. Examples: 62.7 GiB, 12.4 of 62.7 GiB.
+
+    A used size of a GiB or more never shows as 0.0. Example: 4.1 GiB of 1.2 TiB.
+    """
     factor, unit = next((unit for unit in BYTE_UNITS if total >= unit[0]), BYTE_UNITS[-1])
-    prefix = "" if used is None else f"{used / factor:.1f} of "
-    return f"{prefix}{total / factor:.1f} {unit}"
+    size = f"{total / factor:.1f} {unit}"
+    if used is None:
+        return size
+    if used >= 1024**3 and round(used / factor, 1) == 0:
+        return f"{format_bytes(used)} of {size}"
+    return f"{used / factor:.1f} of {size}"
 
 
 def format_rate(bytes_per_second: float) -> str:

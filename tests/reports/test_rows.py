@@ -221,3 +221,24 @@ def test_a_node_shows_its_swap_whenever_it_has_any(ask, total):
 
     line = list_section(ask(set_swap), "Nodes")[0]
     assert ("swap" in line) is bool(total)
+
+
+@pytest.mark.parametrize(
+    ("used", "total", "expected"),
+    [
+        (4.1, 1229, "4.1 GiB of 1.2 TiB"),
+        (1, 1229, "1.0 GiB of 1.2 TiB"),
+        (51, 1229, "51.0 GiB of 1.2 TiB"),
+        (52, 1229, "0.1 of 1.2 TiB"),
+        (0.9, 1229, "0.0 of 1.2 TiB"),
+        (4.1, 1023, "4.1 of 1023.0 GiB"),
+        (0.01, 100, "0.0 of 100.0 GiB"),
+    ],
+)
+def test_a_used_size_of_a_gib_or_more_does_not_show_as_zero(ask, used, total, expected):
+    def set_root_disk(recorded):
+        used_bytes, total_bytes = int(used * 1024**3), total * 1024**3
+        sizes = {"used": used_bytes, "total": total_bytes, "avail": total_bytes - used_bytes}
+        ensure_response(recorded, PVE1_STATUS)["data"]["rootfs"] = sizes
+
+    assert f", root disk {expected}, " in ask(set_root_disk).text

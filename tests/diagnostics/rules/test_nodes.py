@@ -231,3 +231,12 @@ def test_a_stopped_pvestatd_is_one_warning_and_hides_no_names(monkeypatch):
 
 def test_the_services_of_a_node_that_is_shutting_down_are_no_warning(monkeypatch):
     assert "Service" not in replay_everyday(monkeypatch, "reboot-waits-for-a-guest", 0).text
+
+
+def test_the_first_line_gives_the_cpu_usage_as_a_share_of_the_measured_cpus(ask) -> None:
+    loads = [set_row("/nodes", "node", node, cpu=0.18) for node in ("pve1", "pve2", "pve3")]
+    assert "CPU 18% of 6 CPUs," in ask(*loads).data["summary"]
+    answer = ask(*loads, remove_shared_storage, stop_pvestatd)
+    assert "CPU 18% of 4 measured CPUs," in answer.text.splitlines()[0]
+    assert "CPU 18% of 4 measured CPUs," in answer.data["summary"]
+    assert (answer.data["totals"]["cpu"], answer.data["totals"]["cpus"]) == (0.18, 6)
