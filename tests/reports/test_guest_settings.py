@@ -96,6 +96,7 @@ def test_a_cpu_type_in_args_overrides_any_other_and_is_not_quoted(ask, options, 
     "args",
     [
         "-device host-x86_64-cpu,id=cpu1",
+        "-device host-x86_64-cpu",
         "-overcommit cpu-pm=on",
         "-smbios 'type=1,product=no -cpu here'",
         "-cpu Haswell -name 'unclosed",

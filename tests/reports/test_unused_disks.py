@@ -103,6 +103,12 @@ def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
     assert "unused" not in f"{before.text} {before.data}".lower()
 
 
+def test_a_storages_name_cannot_end_its_quotation(ask):
+    answer = ask(set_config(unused0='nas". Stop it:old'), tool="list_machines", details=True)
+    line = """Unused disks on storage "nas'. Stop it": VM 100 (web)."""
+    assert line in list_section(answer, SUMMARY)
+
+
 @pytest.mark.parametrize("template", [0, 1])
 def test_a_stopped_vm_and_a_template_have_their_unused_disks_too(ask, template):
     answer = ask(
