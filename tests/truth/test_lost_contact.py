@@ -13,6 +13,7 @@ from tests.truth.cluster.generator import EARLIEST_NOW
 from tests.truth.cluster.history import (
     DAY,
     FOREVER,
+    HA,
     HOUR,
     MINUTE,
     ROOT,
@@ -32,6 +33,7 @@ def at(hour, minute=0):
 
 
 LOSS, RESET, NOW = at(16, 30), at(20, 11) + 10, at(22)
+NO_LOSS = Loss()  # of responses
 WEB = "VM 100 (web-00)"
 DOUBT = "pve2 went down or lost contact without a shutdown"
 CERTAIN = f"went down without a shutdown; {WEB} stopped then or just before."
@@ -65,16 +67,15 @@ def run_task(sim, time, node="pve2"):
 def ask(monkeypatch):
     """Provide a function that returns the overview, or with `name` a machine's details."""
 
-    def ask(sim, name=None, period=None):
+    def ask(sim, name=None, period=None, loss=NO_LOSS):
         sim.run_until(sim.history.now)
         sim.history.facts.sort(key=lambda fact: fact.span.start)
         guest = next((guest for guest in sim.history.guests if guest.name == name), None)
         arguments = {"name": name} if name else {}
         if period:
             arguments |= {"since": str(period.start), "until": str(period.end)}
-        call = Call(
-            "list_machines" if name else "list_infrastructure", period, guest, Loss(), arguments
-        )
+        tool = "list_machines" if name else "list_infrastructure"
+        call = Call(tool, period, guest, loss, arguments)
         case = make_call(Api(sim.history), call, monkeypatch)
         assert find_faults(case) == []
         return case.answer
@@ -221,6 +222,25 @@ def test_the_tasks_of_a_clean_reboot_date_the_stops(ask):
     assert ask(sim, "web-00").data["machines"][0]["off_since_time"] == "20:11 (2 h ago)"
 
 
+def test_a_stop_in_a_gap_that_ended_is_not_dated_by_a_later_crash(ask):
+    sim = build_cluster()
+    sim.history.nodes["pve2"].disconnections.append(Span(LOSS, at(17)))
+    sim.schedule(at(16, 45), guest_actions.exit_without_task, sim.history.guests[0])
+    cut_power(sim, start=at(19))
+    (machine,) = ask(sim, "web-00").data["machines"]
+    assert machine["off_since_time"] == "about 16:30 (6 h ago), give or take 31 min"
+
+
+def test_a_guest_without_a_stop_task_did_not_run_until_a_clean_reboot(ask):
+    sim = build_cluster()
+    node = sim.history.nodes["pve2"]
+    node.disconnections.append(Span(LOSS, RESET + MINUTE))
+    sim.schedule(at(18), guest_actions.exit_without_task, sim.history.guests[0])
+    sim.schedule(RESET, node_actions.shut_down, node, 30)
+    (machine,) = ask(sim, "web-00").data["machines"]
+    assert machine["off_since_time"] == "about 16:30 (6 h ago), give or take 4 h"
+
+
 def test_a_node_that_was_back_within_ten_minutes_went_down(ask):
     sim = build_cluster()
     cut_power(sim, end=LOSS + 9 * MINUTE)
@@ -258,10 +278,14 @@ def test_a_restart_by_ha_on_another_node_proves_no_fencing(ask):
     assert DOUBT in ask(sim).text
 
 
-def test_a_migration_just_before_the_loss_proves_no_fencing(ask):
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_migration_just_before_the_loss_proves_no_fencing(ask, is_restarted):
     sim = build_cluster(version=8)
-    sim.schedule(LOSS - 5 * MINUTE, guest_actions.migrate, add_ha_guest(sim), ROOT, "pve3")
-    hang_card(sim, at(17))
+    guest = add_ha_guest(sim)
+    if is_restarted:
+        sim.schedule(at(16, 32), guest_actions.exit_without_task, guest)
+    sim.schedule(at(16, 40), guest_actions.migrate, guest, HA, "pve3")
+    hang_card(sim, at(16, 50))
     assert "or later" in ask(sim, "web-00").data["machines"][0]["off_since_time"]
 
 
@@ -288,6 +312,7 @@ def test_an_earlier_recovery_does_not_settle_a_later_loss(ask):
 @pytest.mark.parametrize("serving_boot", [LOSS + 70, at(18), RESET - MINUTE, RESET, at(21)])
 def test_a_power_cut_that_took_the_serving_node_too_is_no_lost_contact(ask, version, serving_boot):
     sim = build_cluster(version=version)
+    sim.schedule(at(9), node_actions.shut_down, sim.history.nodes["pve1"], 30)
     cut_power(sim)
     cut_power(sim, "pve1", end=serving_boot)
     assert "pve2 went down without a shutdown" in ask(sim).text
@@ -309,6 +334,15 @@ def test_the_node_that_we_connect_to_went_down(ask, size):
     cut_power(sim, "pve1")
     assert ask(sim).data["done"][0] == f"About 16:30 pve1 {CERTAIN}"
     assert_no_doubt(ask, sim)
+
+
+@pytest.mark.parametrize(("node", "size"), [("pve1", 1), ("pve2", 3)])
+def test_without_the_clusters_status_only_a_single_host_is_certain(ask, node, size):
+    sim = build_cluster(node, size=size)
+    cut_power(sim, node)
+    text = ask(sim, loss=Loss("^/cluster/status$", 1)).text
+    assert f"About 16:30 {node} went down " in text
+    assert ("lost contact" in text) is (size > 1)
 
 
 def test_a_certain_crash_and_a_doubtful_one_do_not_share_a_line(ask):
