@@ -181,7 +181,7 @@ TRUE_AND_FALSE_UNDER_HA = {
 }
 LOST = "pve2 went down or lost contact without a shutdown"
 ON_PVE2 = {"name": "web-00", "node": "pve2"}
-WITH_NODE_OR_BEFORE = "went down with the node, or before it"
+WITH_NODE_OR_IN_GAP = "went down with the node, or while the node reported no metrics"
 TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
     "crash": [event(4, text) for text in (LOST, "pve2 went down without a shutdown")],
     "early loss": [event(hour, LOST) for hour in (4, 3)],
@@ -193,11 +193,11 @@ TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
     "early stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 3)],
     "late stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 9)],
     "finding": [
-        note(f"{WEB} stopped at about 04:00 (8 h ago){later}: {WITH_NODE_OR_BEFORE}.")
+        note(f"{WEB} stopped at about 04:00 (8 h ago){later}: {WITH_NODE_OR_IN_GAP}.")
         for later in (" or later", "")
     ],
     "time in a finding": [
-        note(f"{WEB} stopped at about 0{hour}:00 or later: {WITH_NODE_OR_BEFORE}.")
+        note(f"{WEB} stopped at about 0{hour}:00 or later: {WITH_NODE_OR_IN_GAP}.")
         for hour in (4, 6)
     ],
     "row": [

@@ -21,6 +21,7 @@ from tests.truth.cluster.history import (
     History,
     Node,
     Span,
+    Verb,
 )
 from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
@@ -109,7 +110,7 @@ def test_a_reset_and_a_power_loss_get_the_words_that_are_true_for_both(ask, caus
     assert boot.startswith(UNCLEAN_BOOT)
     assert stop.startswith(
         f"NOTICE: {WEB} on pve2 stopped at about 16:30 (6 h ago) or later: went down with the "
-        "node, or before it; pve2 booted at 20:11 (2 h ago)."
+        "node, or while the node reported no metrics; pve2 booted at 20:11 (2 h ago)."
     )
     details = ask(sim, "web-00")
     (machine,) = details.data["machines"]
@@ -182,12 +183,31 @@ def test_such_a_task_counts_on_a_single_host_too(ask):
     )
 
 
-def test_a_task_in_a_coarse_row_does_not_date_the_loss_of_contact(ask):
-    sim = build_cluster(version=8, now=NOW + 2 * DAY)
-    hang_card(sim, reset=at(32))
-    run_task(sim, at(18))
+@pytest.mark.parametrize(
+    ("now", "loss", "task_time", "span"),
+    [
+        (NOW + DAY // 2, at(16, 20), at(16, 5), "Sun 16:00 and 17:00"),
+        (NOW + DAY // 2, at(16, 20), at(16, 25), "Sun 16:00 and 17:00"),
+        (NOW + 2 * DAY, LOSS, at(18), "Sun 13:00 and 22:00"),
+    ],
+    ids=["before the loss", "in the last row", "in the first empty row"],
+)
+def test_a_task_in_a_coarse_row_does_not_date_the_loss_of_contact(ask, now, loss, task_time, span):
+    sim = build_cluster(version=8, now=now)
+    hang_card(sim, loss, at(32))
+    run_task(sim, task_time)
     event = ask(sim, period=Span(at(12), at(33))).data["done"][0]
-    assert event.startswith("Between Sun 18:00 and Mon 08:00 pve2 went down without a shutdown; ")
+    assert event.startswith(f"Between {span} {DOUBT}")
+
+
+@pytest.mark.parametrize("seconds", [70, 140, 160])
+def test_the_node_and_its_guests_agree_on_whether_a_task_follows_the_last_row(ask, seconds):
+    sim = build_cluster("pve1", size=1)
+    sim.history.nodes["pve1"].disconnections.append(Span(LOSS, RESET))  # pvestatd hangs
+    run_task(sim, LOSS + seconds, "pve1")
+    cut_power(sim, "pve1", LOSS + seconds + 1)
+    event = ask(sim).data["done"][0]
+    assert event.startswith("Between") is event.endswith("or later.") is (seconds > 150)
 
 
 @pytest.mark.parametrize("task_time", [at(12), LOSS - 20, LOSS + 20])
@@ -269,6 +289,17 @@ def test_a_node_whose_guest_ha_recovered_went_down(ask):
         "just before."
     )
     assert_no_doubt(ask, sim)
+
+
+def test_a_failed_migration_does_not_hide_a_later_recovery(ask):
+    sim = build_cluster()
+    guest = add_ha_guest(sim)
+    sim.time = at(9)
+    with sim.guest_task(guest, "migrate", ROOT, "migration aborted"):
+        sim.wait(5, 5)
+    sim.record(Verb.MIGRATE, guest, at(9), ROOT, succeeded=False)
+    cut_power(sim)
+    assert "About 16:30 pve2 went down without a shutdown" in ask(sim).text
 
 
 def test_a_restart_by_ha_on_another_node_proves_no_fencing(ask):

@@ -169,7 +169,10 @@ def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None
 
 
 def has_unclean_boot_between(history: TaskHistory, node: str, start: float, end: float) -> bool:
-    """Whether the tasks alone show such a boot. Unlike `fetch_boots`, this costs no request."""
+    """Whether the tasks alone prove that a node booted without a shutdown between two times.
+
+    Unlike `fetch_boots`, this costs no request, so any bulk shutdown by root passes for a shutdown.
+    """
     was_shut_down = False
     for job in history.list_jobs(node):
         if job.type == "startall" and job.is_by_root:

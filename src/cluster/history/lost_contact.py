@@ -15,9 +15,17 @@ from itertools import pairwise
 from ...text.times import MINUTE
 from ...transport.endpoints import RESOURCES
 from ..parsing import parse_machine
+from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from .boots import fetch_next_boot, has_unclean_boot_between
-from .lifetimes import MAX_HA_DELAY, MIGRATION_TYPES, START_TYPES, STOP_TYPES, get_lifetime
+from .lifetimes import (
+    MAX_HA_DELAY,
+    MIGRATION_TYPES,
+    START_TYPES,
+    STOP_TYPES,
+    Lifetime,
+    get_lifetime,
+)
 from .stop_times import RRD_TOLERANCE, StopWindow
 
 MAX_QUICK_RETURN = 10 * MINUTE  # from the last row until the boot
@@ -60,9 +68,17 @@ def _fetch_takeover_times(history: TaskHistory, node: str) -> list[int]:
     machines = (parse_machine(None, row) for row in rows if "vmid" in row)
     times = []
     for machine in (machine for machine in machines if machine.managed):
-        tasks = [task for task in get_lifetime(history, machine).tasks if task.type in POWER_TYPES]
-        for start, task in pairwise(tasks):
-            was_running = start.type in START_TYPES and start.succeeded and start.node == node
-            if was_running and task.node != node and task.is_by_root:
+        for start, task in pairwise(_list_power_tasks(get_lifetime(history, machine))):
+            if start.type in START_TYPES and start.node == node and task.node != node:
                 times.append(task.start_time)
     return times
+
+
+def _list_power_tasks(lifetime: Lifetime) -> list[Task]:
+    """Leave out failed migrations and their steps, which did not move the machine."""
+    failed = {task for task in lifetime.tasks if task.type in MIGRATION_TYPES and task.failed}
+    return [
+        task
+        for task in lifetime.tasks
+        if task.type in POWER_TYPES and lifetime.migration_by_step.get(task, task) not in failed
+    ]

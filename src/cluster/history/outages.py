@@ -59,31 +59,28 @@ def fetch_outages(
             ends.append((node, shutdown, None))
 
     queries = [_build_query(history, node, boot) for node, shutdown, boot in ends if not shutdown]
-    estimates = zip(queries, fetch_stop_windows(reader, queries, timeframes), strict=True)
+    windows = iter(fetch_stop_windows(reader, queries, timeframes))
     outages = []
     for node, shutdown, boot in ends:
         if shutdown:
             time = shutdown.start_time
             window = StopWindow(time, time, time, time)
+        elif boot:
+            window = _fetch_crash_window(history, node, next(windows))
         else:
-            query, window = next(estimates)
-            window = _fetch_crash_window(history, query.run, window) if boot else window.cut_off
+            window = next(windows).cut_off
         outages.append(Outage(node, shutdown, window, boot))
     return outages
 
 
-def _fetch_crash_window(history: TaskHistory, run: Run, window: StopWindow) -> StopWindow:
-    """Return when a node's metrics ended, or else the range from its last task to its boot.
-
-    `run` begins with that task. A task proves that the node still ran, but not that it had contact.
-    """
+def _fetch_crash_window(history: TaskHistory, node: str, window: StopWindow) -> StopWindow:
+    """Return when a node's metrics ended or, after a later task, the time from it to the boot."""
     if window.begins_after_metrics:
         return window
-    if not probe_may_have_run_on(history, run.node, window):
-        return window.cut_off
-    if window.earliest == run.start and not window.cut_off.is_exact:
-        return window  # coarse rows do not show whether the task came after the loss of contact
-    return window.cut_off._replace(is_open_ended=True)
+    if probe_may_have_run_on(history, node, window):
+        # The last task proves that the node still ran, but not that it still had contact.
+        return window.cut_off._replace(earliest=window.measured_until, is_open_ended=True)
+    return window.cut_off
 
 
 def probe_offline_at(history: TaskHistory, node: str, time: float) -> bool:

@@ -29,7 +29,9 @@ class StopWindow(NamedTuple):
         is_unread: The request for the RRD data failed.
         covers_start: The data shows the time at which the run would have begun.
         short_run_end: The end of the last run that was ignored as a possible backup, or 0.
-        begins_after_metrics: The metrics had ended over a row before the run's start task began.
+        measured_until: The earliest time at which the metrics can have ended. That can be before
+            the run's start task, unlike `earliest`.
+        begins_after_metrics: The metrics had certainly ended before the run's start task.
         is_open_ended: The run may have outlasted its metrics, until its node's next boot.
     """
 
@@ -40,6 +42,7 @@ class StopWindow(NamedTuple):
     is_unread: bool = False
     covers_start: bool = False
     short_run_end: int = 0
+    measured_until: float = 0
     begins_after_metrics: bool = False
     is_open_ended: bool = False
 
@@ -122,7 +125,7 @@ def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
     _, run, backups, backups_known_since = query
     time = 0
-    earliest = run.start
+    earliest = measured_until = run.start
     short_run_end = window.short_run_end
     begins_after_metrics = False
     stopped_at = unmeasured_at = math.inf
@@ -131,9 +134,16 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         step = stretch.step
         start = max(stretch.start, int(run.start + (stretch.start - run.start) % step))
         end = min(stretch.end, int(run.end - (run.end - stretch.start) % step))
+        # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
+        # RRDtool writes a row at the next update, so a node that is still off lacks its last.
+        margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
         if run.start_task and stretch.start < run.start <= min(stretch.end, end):
             time = start  # the machine ran at the start, even if too briefly for a row
-            begins_after_metrics = stretch.is_running is None and run.start > stretch.start + step
+            if stretch.is_running is None:
+                measured_until = stretch.start - margin
+                begins_after_metrics = run.start > stretch.start + margin + RRD_TOLERANCE
+            else:
+                measured_until = start - step
         if start >= end:
             continue
         was_off = stopped_at < math.inf or not time
@@ -144,12 +154,9 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         is_short = stretch.end - stretch.start < MIN_CERTAIN_RUN
         may_be_backup = was_off and is_short and end < backups_known_since
         is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
-        # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
-        # RRDtool writes a row at the next update, so a node that is still off lacks its last.
-        margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
         if stretch.is_running and not (is_backup or may_be_backup or is_filled_gap):
             time = end
-            earliest = end - margin
+            earliest = measured_until = end - margin
             begins_after_metrics = False
             stopped_at = unmeasured_at = math.inf
         elif stretch.is_running is None:
@@ -167,6 +174,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         metrics_end,
         covers_start=window.covers_start or any(_covers(s, run.start) for s in stretches),
         short_run_end=short_run_end,
+        measured_until=measured_until,
         begins_after_metrics=begins_after_metrics,
     )
 

@@ -95,7 +95,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
     if stop.cause is StopCause.RESTORED and stop.may_have_run:
         return "no start is on record since it was restored"
     if stop.cause is StopCause.WITH_NODE and stop.window and stop.window.is_open_ended:
-        return "went down with the node, or before it"
+        return "went down with the node, or while the node reported no metrics"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")
     if stop.expired_request:

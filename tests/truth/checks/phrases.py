@@ -56,7 +56,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"stopped (?:then|when node.*) or just before": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
     r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
     r"stopped (?:on \S+ )?at about \S+ or later$": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
-    r"went down with the node, or before it": _WITHOUT_TASK,
+    r"went down with the node, or while the node reported no metrics": _WITHOUT_TASK,
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
         Verb.DOWN_WITH_NODE,
         Verb.SHUTDOWN_WITH_NODE,
