@@ -18,6 +18,7 @@ from tests.truth.cluster.history import (
     MINUTE,
     ROOT,
     BackupJob,
+    Fact,
     History,
     Node,
     Span,
@@ -172,6 +173,14 @@ def test_a_task_after_the_last_row_gives_the_range_from_the_task_to_the_boot(ask
     )
 
 
+def test_the_start_of_the_data_is_not_taken_for_the_last_row(ask):
+    sim = build_cluster(now=at(26) + DAY - 30)
+    hang_card(sim, reset=at(32))
+    run_task(sim, at(26) + 90)  # in the first rows of the day's data
+    event = ask(sim, period=Span(at(12), at(33))).data["done"][0]
+    assert event.startswith("Between Mon 02:01 and 08:00 pve2 went down without a shutdown")
+
+
 def test_such_a_task_counts_on_a_single_host_too(ask):
     sim = build_cluster("pve1", size=1)
     node = sim.history.nodes["pve1"]
@@ -298,6 +307,18 @@ def test_a_failed_migration_does_not_hide_a_later_recovery(ask):
     with sim.guest_task(guest, "migrate", ROOT, "migration aborted"):
         sim.wait(5, 5)
     sim.record(Verb.MIGRATE, guest, at(9), ROOT, succeeded=False)
+    cut_power(sim)
+    assert "About 16:30 pve2 went down without a shutdown" in ask(sim).text
+
+
+def test_a_migration_that_failed_only_in_its_clean_up_has_moved_the_guest(ask):
+    sim = build_cluster()
+    guest = add_ha_guest(sim, "pve3")
+    sim.time = at(9)
+    guest_actions.migrate(sim, guest, HA, "pve2")
+    (migration,) = (task for task in sim.history.tasks if task.type == "qmigrate")
+    migration.status = "migration problems"
+    sim.history.facts.append(Fact(Verb.MIGRATE, migration.span, "pve3", guest, HA, False))
     cut_power(sim)
     assert "About 16:30 pve2 went down without a shutdown" in ask(sim).text
 

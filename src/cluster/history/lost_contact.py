@@ -26,6 +26,7 @@ from .lifetimes import (
     Lifetime,
     get_lifetime,
 )
+from .migrations import has_failed_to_move
 from .stop_times import RRD_TOLERANCE, StopWindow
 
 MAX_QUICK_RETURN = 10 * MINUTE  # from the last row until the boot
@@ -75,8 +76,9 @@ def _fetch_takeover_times(history: TaskHistory, node: str) -> list[int]:
 
 
 def _list_power_tasks(lifetime: Lifetime) -> list[Task]:
-    """Leave out failed migrations and their steps, which did not move the machine."""
-    failed = {task for task in lifetime.tasks if task.type in MIGRATION_TYPES and task.failed}
+    """Leave out the migrations that did not move the machine, and their steps."""
+    migrations = (task for task in lifetime.tasks if task.type in MIGRATION_TYPES)
+    failed = {task for task in migrations if has_failed_to_move(lifetime, task)}
     return [
         task
         for task in lifetime.tasks

@@ -141,7 +141,8 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             time = start  # the machine ran at the start, even if too briefly for a row
             if stretch.is_running is None:
                 measured_until = stretch.start - margin
-                begins_after_metrics = run.start > stretch.start + margin + RRD_TOLERANCE
+                gap_start = 0 if stretch is stretches[0] else stretch.start  # 0: before the data
+                begins_after_metrics = run.start > gap_start + margin + RRD_TOLERANCE
             else:
                 measured_until = start - step
         if start >= end:
