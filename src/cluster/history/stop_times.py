@@ -31,7 +31,7 @@ class StopWindow(NamedTuple):
         short_run_end: The end of the last run that was ignored as a possible backup, or 0.
         measured_until: The earliest time at which the metrics can have ended. That can be before
             the run's start task, unlike `earliest`.
-        begins_after_metrics: The metrics had certainly ended before the run's start task.
+        begins_after_metrics: The run's start task lies well within a gap, and no row follows it.
         is_open_ended: The run may have outlasted its metrics, until its node's next boot.
     """
 
