@@ -30,13 +30,13 @@ from .migrations import has_failed_to_move
 from .stop_times import RRD_TOLERANCE, StopWindow
 
 MAX_QUICK_RETURN = 10 * MINUTE  # from the last row until the boot
-POWER_TYPES = (*START_TYPES, *STOP_TYPES, *MIGRATION_TYPES)
+RUN_BOUNDARY_TYPES = (*START_TYPES, *STOP_TYPES, *MIGRATION_TYPES)
 
 
-def probe_may_have_run_on(history: TaskHistory, node: str, window: StopWindow) -> bool:
+def probe_may_have_kept_running(history: TaskHistory, node: str, window: StopWindow) -> bool:
     """Whether the run of a node, or of one of its guests, may have outlasted its metrics.
 
-    `window` must not be cut off.
+    Pass the whole window, not its `cut_off`, which no longer shows how long the gap lasted.
     """
     boot = fetch_next_boot(history, node, window.earliest)
     if not (boot and boot.is_crash and window.time):
@@ -64,23 +64,24 @@ def _probe_down(history: TaskHistory, node: str, window: StopWindow) -> bool:
 
 @once_per_call
 def _fetch_takeover_times(history: TaskHistory, node: str) -> list[int]:
-    """Return when other nodes acted on HA's guests that had not been stopped or migrated."""
+    """Return when other nodes took over a node's running HA guests, without a migration."""
     rows = history.reader.fetch_list(RESOURCES)
     machines = (parse_machine(None, row) for row in rows if "vmid" in row)
     times = []
     for machine in (machine for machine in machines if machine.managed):
-        for start, task in pairwise(_list_power_tasks(get_lifetime(history, machine))):
+        for start, task in pairwise(_list_run_boundaries(get_lifetime(history, machine))):
             if start.type in START_TYPES and start.node == node and task.node != node:
                 times.append(task.start_time)
     return times
 
 
-def _list_power_tasks(lifetime: Lifetime) -> list[Task]:
-    """Leave out the migrations that did not move the machine, and their steps."""
+def _list_run_boundaries(lifetime: Lifetime) -> list[Task]:
+    """Return the starts, stops and migrations, except failed migrations and their steps."""
     migrations = (task for task in lifetime.tasks if task.type in MIGRATION_TYPES)
     failed = {task for task in migrations if has_failed_to_move(lifetime, task)}
     return [
         task
         for task in lifetime.tasks
-        if task.type in POWER_TYPES and lifetime.migration_by_step.get(task, task) not in failed
+        if task.type in RUN_BOUNDARY_TYPES
+        if lifetime.migration_by_step.get(task, task) not in failed
     ]

@@ -13,7 +13,7 @@ from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
-from .lost_contact import probe_may_have_run_on
+from .lost_contact import probe_may_have_kept_running
 from .runs import Run
 from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 from .stretches import build_stretches_endpoint, choose_timeframes
@@ -77,7 +77,7 @@ def _fetch_crash_window(history: TaskHistory, node: str, window: StopWindow) -> 
     """Return when a node's metrics ended or, after a later task, the time from it to the boot."""
     if window.begins_after_metrics:
         return window
-    if probe_may_have_run_on(history, node, window):
+    if probe_may_have_kept_running(history, node, window):
         # The last task proves that the node still ran, but not that it still had contact.
         return window.cut_off._replace(earliest=window.measured_until, is_open_ended=True)
     return window.cut_off

@@ -42,7 +42,7 @@ from .lifetimes import (
     get_lifetime,
     may_be_former_machine,
 )
-from .lost_contact import probe_may_have_run_on
+from .lost_contact import probe_may_have_kept_running
 from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
 from .running_tasks import probe_excused_by_task
 from .runs import (
@@ -380,7 +380,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
 
     boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
-    window = window._replace(is_open_ended=probe_may_have_run_on(history, run.node, window))
+    window = window._replace(is_open_ended=probe_may_have_kept_running(history, run.node, window))
     # A node that shuts down stops each running machine with a task.
     if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
