@@ -350,6 +350,38 @@ def test_a_guest_that_root_moved_by_hand_proves_no_fencing(ask):
     assert DOUBT in ask(sim).text
 
 
+def test_the_start_on_the_target_of_a_failed_migration_proves_no_fencing(ask):
+    sim = build_cluster()
+    guest = add_ha_guest(sim, "pve3")
+    sim.time = at(9)
+    with sim.guest_task(guest, "migrate", ROOT, "migration aborted"):
+        sim.wait(2, 2)
+        sim.end_task(sim.begin_task("pve2", "qmstart", guest.vm_id, ROOT))
+        sim.wait(5, 5)
+    sim.record(Verb.MIGRATE, guest, at(9), ROOT, succeeded=False)
+    hang_card(sim)
+    sim.schedule(LOSS + 2 * MINUTE, guest_actions.migrate, guest, HA, "pve1")
+    assert DOUBT in ask(sim).text
+
+
+def test_the_start_of_a_guest_that_was_stopped_on_the_node_proves_no_fencing(ask):
+    sim = build_cluster()
+    guest = add_ha_guest(sim)
+    sim.schedule(at(9), guest_actions.stop, guest, "bob@pve")
+    sim.schedule(at(10), Simulation.move, guest, "pve3")  # HA moves a stopped guest without a task
+    hang_card(sim)
+    sim.schedule(LOSS + 2 * MINUTE, guest_actions.start, guest, "bob@pve")
+    assert DOUBT in ask(sim).text
+
+
+def test_a_later_recovery_does_not_settle_an_earlier_loss(ask):
+    sim = build_cluster()
+    hang_card(sim, at(9), at(10))
+    sim.schedule(at(12), add_ha_guest)
+    cut_power(sim)
+    assert ask(sim).data["done"][0].startswith(f"About 09:00 {DOUBT}")
+
+
 def test_an_earlier_recovery_does_not_settle_a_later_loss(ask):
     sim = build_cluster()
     add_ha_guest(sim)
@@ -385,6 +417,7 @@ def test_the_node_that_we_connect_to_went_down(ask, size):
     sim = build_cluster("pve1", size=size)
     cut_power(sim, "pve1")
     assert ask(sim).data["done"][0] == f"About 16:30 pve1 {CERTAIN}"
+    assert ask(sim, "web-00").data["machines"][0]["off_since_time"] == "about 16:30 (6 h ago)"
     assert_no_doubt(ask, sim)
 
 
@@ -395,6 +428,14 @@ def test_without_the_clusters_status_only_a_single_host_is_certain(ask, node, si
     text = ask(sim, loss=Loss("^/cluster/status$", 1)).text
     assert f"About 16:30 {node} went down " in text
     assert ("lost contact" in text) is (size > 1)
+
+
+def test_two_nodes_on_one_line_have_the_earlier_time_of_their_stops(ask):
+    sim = build_cluster()
+    guest_actions.create(sim, "pve3", "bob@pve", "qemu", starts=True)
+    hang_card(sim)
+    cut_power(sim, "pve3", LOSS + MINUTE)
+    assert ask(sim).data["done"][0].endswith("VM 101 (db-01) stopped at about 16:30 or later.")
 
 
 def test_a_certain_crash_and_a_doubtful_one_do_not_share_a_line(ask):
