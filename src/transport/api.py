@@ -16,7 +16,7 @@ from requests.utils import get_environ_proxies
 from ..models import ProxmoxError
 from ..settings import Settings
 from .cache import Request, ResponseCache
-from .connection import Connection, parse_node_from_path
+from .connection import Connection, UnknownSenderError, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
     TokenRejectedByNodeError,
@@ -24,6 +24,7 @@ from .errors import (
     error_from_exception,
     error_from_foreign_response,
     error_from_response,
+    error_from_unknown_sender,
 )
 from .gate import Gate
 from .pvestatd import Pvestatd
@@ -133,8 +134,12 @@ class Api:
             failure = build_not_proxmox_error(url)
         except ResourceException as error:
             failure = error_from_response(error, url, node, self.settings)
+        except UnknownSenderError as error:
+            failure = error_from_unknown_sender(error.response, url, self.settings)
         except requests.HTTPError as error:
             failure = error_from_foreign_response(error.response, url, self.settings)
+            # A proxy can also replace the response to an action that Proxmox has carried out.
+            failure.lost |= method == "post"
         except (requests.TooManyRedirects, InvalidJSONError):
             failure = build_not_proxmox_error(url)
         except requests.RequestException as error:

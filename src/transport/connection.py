@@ -4,6 +4,7 @@ import re
 import time
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from itertools import count
 from threading import Lock, Semaphore
 from typing import Any
@@ -30,6 +31,7 @@ INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
 PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
+CHUNKED = "chunked transfer encoding not supported"  # pveproxy refuses such a request unread
 # The requests that can hang on a dead mount, pool or disk; see gate.py. Without `healthonly`,
 # disks/smart is sent only after disks/list has run smartctl on the same disk.
 GATED_PATH = re.compile(
@@ -38,6 +40,10 @@ GATED_PATH = re.compile(
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
+
+
+class UnknownSenderError(requests.HTTPError):
+    """An HTTP error for a POST that can be from pveproxy, but just as well from a proxy."""
 
 
 class Connection(HTTPAdapter):
@@ -89,6 +95,8 @@ class Connection(HTTPAdapter):
         if response.status_code >= 400:
             if not _is_proxmox_error(response):
                 raise requests.HTTPError(response=response)
+            if request.method == "POST" and not _is_certainly_from_proxmox(response):
+                raise UnknownSenderError(response=response)
             # proxmoxer reports the reason phrase, which is only the message's first line. A
             # proxy may have replaced it, so a plain body is better too.
             if not response.text.startswith("{"):
@@ -141,6 +149,18 @@ def _is_proxmox_error(response: Response) -> bool:
         is_bare = body in ("", response.reason) and response.reason != "Forbidden"
         return (is_bare or '"data"' in body) and "WWW-Authenticate" not in response.headers
     return (status in (400, 500, 501) or status >= 595) and not body.startswith(("<", "[", '"'))
+
+
+def _is_certainly_from_proxmox(response: Response) -> bool:
+    """Whether an error that can be from pveproxy has a form that no proxy's own error has."""
+    body = response.text.strip()
+    if response.status_code >= 595 or PROXMOX_RESULT.match(response.content) or body == CHUNKED:
+        return True
+    # pveproxy puts its message in the reason phrase, where a proxy has the standard one.
+    reason = response.reason or ""
+    if reason.lower() in ("", HTTPStatus(response.status_code).phrase.lower()):
+        return False
+    return not body or body.startswith("{") or response.status_code == 401
 
 
 def parse_node_from_path(path: str) -> str:

@@ -280,7 +280,7 @@ def build_not_proxmox_error(
         f"The response from {url} is not from the Proxmox VE API. {origin}",
         PROXY_ADVICE_BY_STATUS.get(status, PROXY_ADVICE),
         status,
-        lost=not 400 <= status < 500,  # otherwise the request was not passed on
+        lost=not 400 <= status < 500,  # otherwise a GET is taken as not passed on
     )
 
 
@@ -296,6 +296,16 @@ def error_from_foreign_response(
         answer += f", Server: {server}"
     answer = quote(sanitize(answer.replace(settings.token_secret, "***")))
     return build_not_proxmox_error(url, response.status_code, f"{sender} answered {answer}")
+
+
+def error_from_unknown_sender(
+    response: requests.Response, url: str, settings: Settings
+) -> ProxmoxError:
+    """Build the error for a POST's HTTP error that does not show whether Proxmox has sent it."""
+    answer = f"{response.status_code} {response.text.strip() or response.reason}"
+    answer = quote(sanitize(answer.replace(settings.token_secret, "***")))
+    cause = f"{url} answered {answer}, which may come from a proxy"
+    return ProxmoxError(cause, PROXY_ADVICE, response.status_code, lost=True)
 
 
 def error_from_response(

@@ -271,7 +271,7 @@ def test_the_client_keeps_using_the_address_that_it_failed_over_to(
 
 @pytest.mark.parametrize(
     ("status", "lost"),
-    [(0, True), (307, True), (595, False), (596, True), (502, True), (429, False)],
+    [(0, True), (307, True), (595, False), (596, True), (502, True), (429, True)],
 )
 def test_a_post_is_sent_once_to_one_address(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: int, lost: bool
