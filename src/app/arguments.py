@@ -29,7 +29,7 @@ VmId = Annotated[int, Field(description="The machine's ID (VMID), such as 100")]
 NodeName = Annotated[str, Field(description="The node that hosts the machine, from list_machines")]
 Force = Annotated[
     bool,
-    Field(description="Cut the power at once. Unsaved data is lost, so ask the user first"),
+    Field(description="Cut the power. Unsaved data is lost, so ask the user first"),
 ]
 # The filters of list_machines.
 NodeFilter = Annotated[OptionalText, Field(description="Only machines on this node, such as pve1")]

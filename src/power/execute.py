@@ -25,11 +25,13 @@ from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.endpoints import RESOURCES
+from ..transport.errors import NotProxmoxError
 from ..transport.failover import choose_url
 from ..transport.permissions import POWER_PRIVILEGE
 from ..transport.reader import ClusterReader, send_by_deadline
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
+from .next_start import refuse_if_start_would_fail
 from .overlap import PowerCall
 from .preflight import refuse_if_busy, refuse_if_impossible
 from .request import (
@@ -41,8 +43,10 @@ from .request import (
     fetch_power_tasks,
     format_action,
 )
+from .timeouts import fetch_timeout
 from .wait import CALL_TIMEOUT, wait_for_outcome
 
+CHECK_TIMEOUT = 3.0  # seconds for the checks whose result may stay unknown
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
 # `fork_worker` in pve-common lets the task run, and only then adds it to the node's task list. No
@@ -109,6 +113,8 @@ def _prepare_request(
         call.join(request)
         if not request.was_in_progress:
             _check_live_state(request)
+            if request.must_be_sent and request.action in ("shutdown", "reboot"):
+                _check_configuration(request)
             if request.must_be_sent and cancelled():
                 raise ProxmoxError(f"The {request} was cancelled")
             if request.must_be_sent and api.deadline - time.monotonic() < MIN_SECONDS_FOR_POST:
@@ -117,9 +123,15 @@ def _prepare_request(
         return request
     except ProxmoxError as error:
         cause = f"{error.cause} Nothing was sent"
-        raise ProxmoxError(
-            cause, error.advice or advise_checking_later(vm_id), error.status
-        ) from None
+        advice = error.advice or advise_checking_later(vm_id)
+        raise _reword(error, cause, advice, lost=False) from None
+
+
+def _reword(error: ProxmoxError, cause: str, advice: str, lost: bool) -> ProxmoxError:
+    """Return an error with another message, but with the same facts from Proxmox."""
+    return ProxmoxError(
+        cause, advice, error.status, lost, error.privilege, error.detail, error.task
+    )
 
 
 def _check_live_state(request: PowerRequest) -> None:
@@ -133,20 +145,29 @@ def _check_live_state(request: PowerRequest) -> None:
     request.before = machine
     request.first_status = status
     if request.must_be_sent and request.target_status == "running":
-        # The action changes both responses, so request them now. The POST does not wait for them.
+        # The action changes both responses, so request them now. A start does not wait for them.
         request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
     # A backup runs its own shutdown and start tasks, which look like a user's.
-    tasks = []
     if machine.lock != "backup":
-        tasks = fetch_machine_tasks(ClusterReader(api), machine) or []
-    if task := _find_active_task(machine, tasks, api.now):
+        request.earlier_tasks = fetch_machine_tasks(ClusterReader(api), machine) or []
+    if task := _find_active_task(machine, request.earlier_tasks, api.now):
         if ACTION_BY_TASK_TYPE[task.type] == request.action:
             request.task = task.upid
             request.was_in_progress = True
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
     if request.must_be_sent:
-        refuse_if_impossible(request, tasks)
+        refuse_if_impossible(request)
+
+
+def _check_configuration(request: PowerRequest) -> None:
+    """Choose the request's timeout. Raises ProxmoxError for a reboot whose start would fail."""
+    api = request.reader.api
+    api = api.with_deadline(min(api.deadline, time.monotonic() + CHECK_TIMEOUT))
+    timeout = api.submit(fetch_timeout, ClusterReader(api), request)
+    if request.action == "reboot":
+        refuse_if_start_would_fail(ClusterReader(api), request)
+    request.timeout = timeout.result()
 
 
 def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerResult:
@@ -158,9 +179,7 @@ def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerRe
         else:
             result = wait_for_outcome(request, start_time)
     except ProxmoxError as error:
-        raise ProxmoxError(
-            f"{note} {error.cause}", error.advice, error.status, error.lost
-        ) from None
+        raise _reword(error, f"{note} {error.cause}", error.advice, error.lost) from None
     return replace(result, message=f"{note} {result.message}")
 
 
@@ -224,6 +243,8 @@ def _post_action(request: PowerRequest) -> str:
     try:
         if request.action == "stop" and not machine.managed:
             return _post_forced_stop(api, path)
+        if request.timeout:
+            return _post(api, path, timeout=request.timeout)
         return _post(api, path)
     except ProxmoxError as error:
         raise _build_post_error(request, error) from None
@@ -232,16 +253,19 @@ def _post_action(request: PowerRequest) -> str:
 def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxError:
     """Say whether a POST that failed was refused, or may still be carried out."""
     machine = request.before
-    if error.status == 403 and error.privilege != POWER_PRIVILEGE:
-        return ProxmoxError(
+    if error.status == 403 and not error.lost and error.privilege != POWER_PRIVILEGE:
+        return _reword(
+            error,
             f"The {request} was denied with HTTP 403",
             f"Check that the token has {POWER_PRIVILEGE} on /vms/{machine.vm_id}, and that no "
             "proxy or firewall blocks POST requests.",
-            error.status,
+            lost=False,
         )
     advice = f'Call list_machines(name="{machine.vm_id}") before you try again.'
     if error.lost:
         event = f"The response to the {request} was lost"
+        if isinstance(error, NotProxmoxError):
+            advice += f" {error.advice}"
     elif TASK_LIST_ERROR.search(error.detail):
         event = f"The task for the {request} began but was not recorded"
         if "No space left" in error.detail:
@@ -253,9 +277,9 @@ def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxErro
         advice = error.advice or advise_checking_later(machine.vm_id)
         if TASK_LOG_FOLDER in error.detail:
             advice = TASK_LOG_ADVICE.format(node=machine.node)
-        return ProxmoxError(cause, advice, error.status)
+        return _reword(error, cause, advice, lost=False)
     cause = f"{event}, so the outcome is unknown: Proxmox may still carry it out. {error.cause}"
-    return ProxmoxError(cause, advice, error.status, lost=True)
+    return _reword(error, cause, advice, lost=True)
 
 
 def _post_forced_stop(api: Api, path: str) -> str:
@@ -264,7 +288,7 @@ def _post_forced_stop(api: Api, path: str) -> str:
         return _post(api, path, **{"overrule-shutdown": 1})
     except ProxmoxError as error:
         # Before Proxmox VE 8.2, the parameter is rejected with HTTP 400 and nothing is done.
-        if error.status != 400:
+        if error.status != 400 or error.lost:
             raise
         return _post(api, path)
 

@@ -2,9 +2,9 @@
 
 Proxmox's task list is not enough, because it shows an action only after the POST has arrived.
 
-Identical calls share one POST, and other calls are refused, except for a forced stop. That aborts a
-shutdown, but waits for the lock that a VM's reboot holds. Between processes, only Proxmox's task
-list guards against a second action.
+Identical calls share one POST, and other calls are refused, except for a forced stop. That goes
+ahead of any action that would hold it up and has not been sent yet. Between processes, only
+Proxmox's task list guards against a second action.
 """
 
 from collections import defaultdict
@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from threading import Lock
 
 from ..models import Action, PowerResult
-from .preflight import refuse_if_busy
+from .preflight import build_ha_reboot_error, refuse_if_busy
 from .request import PowerRequest
 
 # The calls in progress, by PROXMOX_URL and machine ID. The client does not hold this table, because
@@ -60,11 +60,25 @@ class PowerCall:
                 for other in self._overlapping:
                     refuse_if_busy(request, other.action)
             if request.must_be_sent:
+                self._refuse_if_stop_would_be_blocked(request)
                 self._machine_calls.remove(self)
                 for call in self._machine_calls:
                     call._notice_sender(self)
                 self._machine_calls.append(self)
                 self._sent_request = request
+
+    def _refuse_if_stop_would_be_blocked(self, request: PowerRequest) -> None:
+        """Keep a forced stop apart from a reboot or from HA's shutdown. Needs the lock."""
+        machine = request.before
+        blocks_stop = self.action == "reboot" or (self.action == "shutdown" and machine.managed)
+        if blocks_stop and any(call.action == "stop" for call in self._machine_calls):
+            refuse_if_busy(request, "stop")  # even if that call is still being checked
+        if self.action == "stop" and machine.managed:
+            ended = {task.upid for task in request.earlier_tasks if not task.is_running}
+            for other in self._overlapping:
+                sent = other._sent_request
+                if other.action == "reboot" and sent and sent.task not in ended:
+                    raise build_ha_reboot_error(machine)
 
     def close(self) -> None:
         """Hide this call from the calls that arrive from now on."""

@@ -10,7 +10,6 @@ from ..cluster.history.migrated_copies import (
     probe_migration_unread,
 )
 from ..cluster.history.running_tasks import TASK_GRACE_PERIOD, probe_task_controls_power
-from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
 from ..diagnostics.explanations.machines import (
     describe_migrated_copies,
@@ -22,14 +21,14 @@ from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import HA_ERROR_ADVICE, advise_forced_stop
-from .request import PowerRequest, format_action
+from .request import ACTION_BY_TASK_TYPE, PowerRequest, format_action
 
 
 def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     """Raise ProxmoxError to refuse a request while `active_action` is in progress.
 
     A forced stop is sent during a shutdown, and during a reboot whose guest has not shut down yet.
-    It aborts a shutdown, but has to wait for the lock that a reboot holds.
+    Without HA, it aborts a shutdown, but has to wait for the lock that a reboot holds.
     """
     machine = request.before
     is_interruptible = active_action == "shutdown" or (
@@ -42,11 +41,21 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     )
 
 
-def refuse_if_impossible(request: PowerRequest, tasks: list[Task]) -> None:
+def build_ha_reboot_error(machine: Machine) -> ProxmoxError:
+    """Return the error for the forced stop of an HA-managed machine during its reboot."""
+    return ProxmoxError(
+        f"A reboot of {machine.label} is in progress and holds its lock. HA's forced stop would "
+        "fail on that lock, and put the machine into HA state error",
+        "Try again when the reboot's task has ended, which can take 10 minutes or more, or ask an "
+        "administrator to stop that task in Proxmox first.",
+    )
+
+
+def refuse_if_impossible(request: PowerRequest) -> None:
     """Raise ProxmoxError if the action cannot work in the machine's current state.
 
     Details that only explain a refusal are fetched after the decision, so that they never delay an
-    action. `tasks` are the machine's latest, newest first.
+    action.
     """
     api = request.reader.api
     reader = ClusterReader(api)
@@ -55,7 +64,9 @@ def refuse_if_impossible(request: PowerRequest, tasks: list[Task]) -> None:
     if machine.template:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
-    if machine.lock == "migrate" or find_migration_without_move(machine, tasks[::-1]):
+    if machine.lock == "migrate" or find_migration_without_move(
+        machine, request.earlier_tasks[::-1]
+    ):
         _refuse_if_migrated_copy(reader, machine)
     is_hibernated = machine.lock == "suspended"
     if action == "reboot" and machine.status == "stopped":
@@ -112,6 +123,12 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
         raise ProxmoxError(f"{machine.label} is in HA state error", HA_ERROR_ADVICE)
     if request.action == "reboot" and machine.ha in ("migrate", "relocate"):
         raise ProxmoxError(f"HA is moving {machine.label} to another node")
+    is_rebooting = any(
+        task.is_running and ACTION_BY_TASK_TYPE.get(task.type) == "reboot"
+        for task in request.earlier_tasks
+    )
+    if request.action == "stop" and machine.managed and is_rebooting:
+        raise build_ha_reboot_error(machine)
     if request.is_handled_by_ha and machine.ha == "freeze":
         raise ProxmoxError(
             f"{machine.label} is in HA state freeze: HA is disarmed or restarting, and would not "

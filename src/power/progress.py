@@ -1,5 +1,6 @@
 """Read how far a power action has come, and decide what that shows."""
 
+import math
 from dataclasses import replace
 from typing import NamedTuple, TypedDict
 
@@ -29,6 +30,7 @@ from ..transport.reader import ClusterReader
 from .request import TASK_TYPES_WITH_FOLLOW_UP, PowerRequest, fetch_machine, fetch_power_tasks
 
 LOOKUP_TIMEOUT = 1.0
+GUEST_SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown", "qmreboot")  # these end when the guest is off
 
 
 class TaskStatus(TypedDict, total=False):
@@ -90,7 +92,8 @@ def _needs_other_tasks(request: PowerRequest, progress: Progress) -> bool:
     exit_status = progress.exit_status
     if not exit_status:
         return False
-    if request.task_type in TASK_TYPES_WITH_FOLLOW_UP:
+    # A forced stop also ends with OK if another task has shut the guest down first.
+    if request.task_type in TASK_TYPES_WITH_FOLLOW_UP or request.action == "stop":
         return True
     if not is_success(exit_status) or exit_status.endswith(ALREADY_RUNNING):
         return True
@@ -192,6 +195,18 @@ def may_still_succeed(request: PowerRequest, progress: Progress, is_reached: boo
     # HA tries again, unless it has given up or takes a hanging process for a running machine.
     machine = progress.machine
     return machine.managed and machine.ha != "error" and not is_reached
+
+
+def find_competing_shutdown(request: PowerRequest, progress: Progress) -> Task | None:
+    """Return a shutdown or a VM's reboot that ran during a forced stop, and has not failed."""
+    since = parse_start_time(request.task)
+    running_before = [task for task in request.earlier_tasks if task.is_running]
+    upids = {task.upid for task in running_before}
+    for task in running_before if progress.other_tasks is None else progress.other_tasks:
+        is_concurrent = task.upid in upids or task.overlaps(since, math.inf)
+        if task.type in GUEST_SHUTDOWN_TYPES and is_concurrent and not task.failed:
+            return task
+    return None
 
 
 def _list_later_tasks(request: PowerRequest, progress: Progress) -> list[Task]:

@@ -45,6 +45,8 @@ class PowerRequest:
         reader: Holds the pending changes and the node's resources from before the action. Its Api
             has the URL at which the action is checked and sent.
         first_status: The status/current response from which `before` was parsed.
+        earlier_tasks: The machine's latest tasks before the action, newest first.
+        timeout: The seconds that the POST gives the guest to shut down. None for Proxmox's default.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
         was_interrupted: Whether another call has sent a forced stop during the action.
@@ -55,6 +57,8 @@ class PowerRequest:
     before: Machine
     reader: ClusterReader
     first_status: GuestStatus = field(default_factory=GuestStatus)
+    earlier_tasks: list[Task] = field(default_factory=list)
+    timeout: int | None = None
     task: str = ""
     was_in_progress: bool = False
     was_interrupted: bool = False

@@ -42,7 +42,7 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
         elapsed = time.monotonic() - start_time
         is_reached = request.has_reached_target_status(machine, elapsed)
         if progress.exit_status and is_reached and is_confirmed(request, progress):
-            message = explain_success(api, request, machine, progress.exit_status, elapsed)
+            message = explain_success(api, request, progress, elapsed)
             return request.build_result(machine, message)
         if failure := find_failure(request, progress):
             if (failure, is_reached) != (last_failure, was_reached):
@@ -63,7 +63,11 @@ def _keep_if_cut_off(request: PowerRequest, previous: Progress, latest: Progress
         latest.machine.status == "unknown" and time.monotonic() >= request.reader.api.deadline
     )
     has_polled = previous.machine is not request.before
-    return previous if is_cut_off and has_polled else latest
+    # A status from before a task's failure could show the process of a start that has ended.
+    has_just_failed = find_failure(request, latest) and not find_failure(request, previous)
+    if not (is_cut_off and has_polled) or has_just_failed:
+        return latest
+    return previous._replace(exit_status=latest.exit_status or previous.exit_status)
 
 
 def _is_final(

@@ -1,10 +1,8 @@
 """Warn of the VMs that Proxmox shows as running, but whose kernel may have stopped."""
 
-from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, fetch_freeze_times
+from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, RESUME_GRACE_SECONDS, fetch_freeze_times
 from ..diagnostics.rules.base import Finding, Severity
 from .selection import Details, Selection
-
-RESUME_GRACE_SECONDS = 10  # after a pause, the balloon driver needs up to 3 s for its next report
 
 
 def fetch_frozen_vms(selection: Selection) -> Details:

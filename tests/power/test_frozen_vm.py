@@ -11,6 +11,7 @@ from tests.support.transcripts import run_scenario
 
 STATE = "frozen-vms/reboot-agent"
 STATUS = "/nodes/pve/qemu/104/status/current"
+RRD_DATA = "/nodes/pve/qemu/104/rrddata"
 LAST_REPORT = 1798860019  # 10 minutes before the call
 FROZEN = (
     "The VM may be frozen: it has shown no sign of life (a report from its balloon driver, or "
@@ -29,6 +30,14 @@ def build_call(action="reboot", exit_status=None):
     if exit_status:
         task["data"] |= {"status": "stopped", "exitstatus": exit_status}
     scenario = build_recorded_call(STATE)
+    silent_minutes = [
+        {"time": LAST_REPORT + 60 * minute, "netout": 0, "diskread": 0, "diskwrite": 0}
+        for minute in range(1, 10)
+    ]
+    scenario.recorded["before"][f"{RRD_DATA}?timeframe=hour"] = {
+        "status": 200,
+        "data": silent_minutes,
+    }
     scenario.recorded.update(post=post | {"body": {}}, after=[task, *others])
     tool = "reboot_machine" if action == "reboot" else "stop_machine"
     return scenario._replace(tool=tool, at=None)
@@ -64,10 +73,10 @@ def test_a_frozen_vm_is_not_said_to_be_shutting_down(monkeypatch, action, exit_s
     assert replay.posts == [(f"/nodes/pve/qemu/104/status/{action}", {})]
 
 
-def test_the_check_sends_no_request(monkeypatch):
+def test_the_check_reads_only_rrd_data_in_addition(monkeypatch):
     _, replay = reboot(monkeypatch, {}, {})
     recorded = {f"/{row['path']}".partition("?")[0] for row in load_recording(STATE)["api"]}
-    assert {path.partition("?")[0] for path in replay.source_by_path} <= recorded
+    assert {path.partition("?")[0] for path in replay.source_by_path} - recorded == {RRD_DATA}
 
 
 def test_an_agent_that_does_not_answer_is_not_promised_ten_minutes(monkeypatch):

@@ -180,3 +180,45 @@ def test_a_pending_shutdown_still_refuses_a_start_after_a_forced_stop(calls: Cal
         calls.start("start").result()
     assert not shutdown.done()
     assert calls.cluster.posts == [SHUTDOWN, "/pve1/qemu/100/status/stop"]
+
+
+def put_under_ha(cluster: Cluster) -> None:
+    status = {"vmid": 100, "name": "web", "status": "running", "uptime": 600}
+    ha = {"ha": {"managed": 1, "state": "started"}}
+    cluster.rows["/nodes/pve1/qemu/100/status/current"] = status | ha
+
+
+def test_an_ha_guest_is_not_forced_off_while_our_reboot_is_on_its_way(calls: Calls) -> None:
+    reboot_path = "/pve1/qemu/100/status/reboot"
+    put_under_ha(calls.cluster)
+    calls.cluster.raw[f"/nodes{reboot_path}"] = drop_connection
+    calls.hold(reboot_path)
+    calls.start("reboot")
+    with pytest.raises(ProxmoxError, match=r"HA state error\. Nothing was sent"):
+        calls.start("stop").result()
+    wait_for(lambda: calls.cluster.posts)
+    assert calls.cluster.posts == [reboot_path]
+
+
+@pytest.mark.parametrize("action", ["reboot", "shutdown"])
+def test_an_action_that_would_block_a_forced_stop_yields_to_it(calls: Calls, action) -> None:
+    """The forced stop has only arrived, and is still being checked too."""
+    put_under_ha(calls.cluster)
+    resume_action, resume_stop = Event(), Event()
+    blocking = calls.start_and_pause(action, resume_action, cancel=False)
+    calls.start_and_pause("stop", resume_stop, cancel=True)
+    resume_action.set()
+    assert "A forced stop of VM 100 (web) on pve1 was already" in str(blocking.exception())
+    resume_stop.set()
+    assert calls.cluster.posts == []
+
+
+def test_a_forced_stop_does_not_wait_for_the_checks_of_a_reboot(calls: Calls) -> None:
+    pending_path = "/pve1/qemu/100/pending"
+    calls.hold(pending_path)
+    reboot = calls.threads.submit(calls.client.set_machine_state, "pve1", 100, "reboot")
+    wait_for(lambda: any(path.endswith("/cluster/status") for _, path in calls.cluster.sent))
+    assert calls.start("stop").result().status == "stopped"
+    calls.release()
+    assert "Nothing was sent" in str(reboot.exception())
+    assert calls.cluster.posts == ["/pve1/qemu/100/status/stop"]

@@ -70,7 +70,7 @@ class MockMachine:
 
     def build_task_status(self, action):
         if self.ignores_shutdown and action in ("shutdown", "reboot"):
-            return {"status": "running"}  # Proxmox waits for 60 s, which is longer than the tools
+            return {"status": "running"}  # Proxmox waits longer than the tools
         return {"status": "stopped", "exitstatus": self.task_error or "OK"}
 
     def carry_out(self, action):

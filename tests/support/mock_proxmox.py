@@ -69,6 +69,7 @@ class MockProxmox:
             such as list_machines reports under "Not checked".
         after_post: Entries that are added to `responses` when a POST is sent.
         posts: The path of each POST.
+        post_params: The parameters of each POST, such as {"timeout": 600}, in the same order.
         options: The arguments that ProxmoxAPI was created with.
     """
 
@@ -76,6 +77,7 @@ class MockProxmox:
         self.responses = {}
         self.after_post = {}
         self.posts = []
+        self.post_params = []
         self.options = {}
         self._cluster = MockCluster()
         self._task_statuses = {}
@@ -159,8 +161,9 @@ class MockProxmox:
     def _open_resource(self, path):
         return MagicMock(get=partial(self._respond, "GET", path), post=partial(self._post, path))
 
-    def _post(self, path, **_):
+    def _post(self, path, **params):
         self.posts.append(path)
+        self.post_params.append(params)
         self.responses |= self.after_post
         machine_path, _, action = path.rpartition("/status/")
         for machine in self._cluster.machines.values():

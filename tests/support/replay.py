@@ -198,7 +198,8 @@ class Replay:
     def _look_up_post(self, path: str, body: Row) -> Row:
         self.posts.append((path, body))
         # Some POSTs were recorded without overrule-shutdown, because no shutdown was running.
-        plain_body = {name: value for name, value in body.items() if name != "overrule-shutdown"}
+        # None was recorded with a timeout.
+        plain_body = {name: body[name] for name in body.keys() - {"overrule-shutdown", "timeout"}}
         for candidate in (body, plain_body):
             for post in self.recorded_posts:
                 recorded_body = {name: str(value) for name, value in post["body"].items()}

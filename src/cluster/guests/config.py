@@ -192,6 +192,11 @@ class GuestConfig(NamedTuple):
     is_unprivileged: bool  # only a container can be
     startup_order: int | None
     startup_delay: int | None  # seconds until the node starts the next machine
+    shutdown_timeout: int  # `down=`, in seconds; 0 if not set
+
+    @property
+    def is_windows(self) -> bool:
+        return self.ostype.startswith("w")  # such as wxp, w2k8 and win11
 
     @property
     def networks(self) -> tuple[str, ...]:
@@ -312,6 +317,7 @@ def parse_config(config: Row) -> GuestConfig:
         is_unprivileged=_is_unprivileged(config),
         startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
         startup_delay=parse_int(startup.get("up")),
+        shutdown_timeout=parse_int(startup.get("down")) or 0,
     )
 
 
@@ -509,6 +515,12 @@ def build_pending_changes_endpoint(machine: Machine) -> Endpoint[list[Row]]:
     An option that will change also has either a `pending` value or a `delete` flag.
     """
     return Endpoint(f"{machine.path}/pending", "pending changes", DETAIL_TIMEOUT, parse=parse_rows)
+
+
+def parse_config_of_next_start(pending_rows: list[Row]) -> GuestConfig:
+    """Return the configuration that a start uses, once it has applied the pending changes."""
+    kept = (row for row in pending_rows if not row.get("delete"))
+    return parse_config({row["key"]: row.get("pending", row.get("value")) for row in kept})
 
 
 def list_disks_of_next_start(config: GuestConfig, pending_rows: list[Row]) -> list[Device]:

@@ -14,9 +14,8 @@ Known limits:
 - A working VM that sends no traffic looks frozen if it has no disk I/O and its node's clock is 5
   minutes behind the clock at PROXMOX_URL. It also does if Windows' balloon service hangs, and its
   disk is passed through as a PCI or USB device.
-- A shutdown or reboot that a VM does not obey also says that it may be frozen, but nothing is
-  refused or forced because of that. The shutdown of an HA-managed VM says only that HA will force
-  it off.
+- A VM that looks frozen gets no longer timeout for its shutdown or reboot. If it is working and HA
+  manages it, HA therefore cuts its power 60 s into a shutdown.
 """
 
 from collections.abc import Iterable
@@ -32,6 +31,7 @@ from .disk_writes import MAX_DATA_AGE
 from .machines import build_live_status_endpoint
 
 MIN_SILENT_MINUTES = 5  # also the number of RRD rows
+RESUME_GRACE_SECONDS = 10  # after a pause, the balloon driver needs up to 3 s for its next report
 NANOSECONDS_PER_SECOND = 10**9
 ACTIVITY_FIELDS = ("netout", "diskread", "diskwrite")  # `netin` still counts after a kernel panic
 FREEZE_GAP_LABEL = "whether some VMs have frozen"
@@ -48,6 +48,13 @@ def fetch_freeze_times(reader: ClusterReader, vms: list[Machine]) -> dict[int, f
     return {
         vm_id: suspects[vm_id] for vm_id, rows in rows_by_id.items() if _is_silent(rows, reader.now)
     }
+
+
+def probe_frozen(reader: ClusterReader, vm: Machine, status: GuestStatus) -> bool:
+    """Like `fetch_freeze_times`, for one VM whose live status is known. False if unknown."""
+    if not _parse_silent_since(status, reader.now):
+        return False
+    return _is_silent(_fetch_last_hour(reader, [vm]).get(vm.vm_id, []), reader.now)
 
 
 def parse_freeze_age(first: GuestStatus, last: GuestStatus, now: float) -> int | None:

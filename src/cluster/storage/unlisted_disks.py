@@ -40,6 +40,7 @@ from .disk_lists import prefetch_disk_lists
 # SAS disk begins with 5, and that of an iSCSI LUN usually with 6.
 KERNEL_PATH = re.compile(r"/dev/(sd|nvme)\w+")
 ID_PATH = re.compile(r"/dev/disk/by-id/(ata-|nvme-|usb-|wwn-0x5|scsi-35).+")
+OPTICAL_MODEL = re.compile(r"DVD|BD[-_]R|CD[-_]?R")  # such a drive has an `ata-` or `usb-` ID too
 
 
 class NeededDisk(NamedTuple):
@@ -82,6 +83,23 @@ def fetch_unlisted_disks(
         reader.fetch(replace(CACHED_DISK_LIST, gap_label=PASSED_THROUGH_GAP_LABEL), node)
         return None
     return []
+
+
+def fetch_missing_disk_ids(
+    reader: ClusterReader, machine: Machine, disks: list[Device]
+) -> list[Device]:
+    """Return those of a guest's disks in /dev/disk/by-id that a new list without SMART lacks.
+
+    Returns [] if that list is late, withheld or empty. A path such as /dev/sdb is not judged,
+    because it may be an iSCSI LUN, and neither is an ID that names an optical drive.
+    """
+    needed = [
+        NeededDisk(machine, disk)
+        for disk in disks
+        if _can_be_judged(disk) and ID_PATH.match(disk.name) and not OPTICAL_MODEL.search(disk.name)
+    ]
+    rows = reader.peek(LIVE_DISK_LIST, machine.node) if needed else None
+    return [disk.device for disk in _select_unlisted(needed, rows or []) or []]
 
 
 def get_cached_disk_lists(reader: ClusterReader, node: str) -> list[list[DiskRow]]:

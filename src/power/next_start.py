@@ -1,0 +1,123 @@
+"""Refuse a reboot if there is proof that the guest could not start again.
+
+Anything that is unknown lets the reboot pass. So does an inactive storage, because a working one
+looks the same if its `df` takes 2 s. A deleted volume, a bridge and a PCI device are not checked.
+"""
+
+import re
+
+from ..cluster.guests.config import (
+    GuestConfig,
+    Volume,
+    VolumeKind,
+    build_pending_changes_endpoint,
+    parse_config_of_next_start,
+)
+from ..cluster.storage.unlisted_disks import fetch_missing_disk_ids
+from ..models import Machine, ProxmoxError
+from ..text.formatting import group_by, join_truncated
+from ..text.sanitize import quote
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.endpoints import RESOURCES, Permissions
+from ..transport.permissions import has_privilege
+from ..transport.reader import ClusterReader
+from ..transport.storage_config import STORAGE_CONFIGS, is_configured_for
+from ..transport.values import parse_bool
+from .request import PowerRequest
+
+# A pending mount point such as local:8 does not exist yet. If Proxmox cannot create it, the change
+# stays pending, and the container starts without it.
+EXISTING_VOLUME = re.compile(r"[A-Za-z][\w.-]*:(?![\d.]+$).+")
+
+Cause = tuple[str, str]  # what is wrong, and how to fix it
+
+
+def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> None:
+    """Raise ProxmoxError if the next start needs a storage or a disk that its node lacks."""
+    machine = request.before
+    rows = request.reader.peek(build_pending_changes_endpoint(machine)) or []
+    if any(row.get("key") == "hookscript" for row in rows):
+        return  # the script may provide what is missing
+    config = parse_config_of_next_start(rows)
+    causes = _explain_storages(reader, request, config) or _explain_disks(reader, machine, config)
+    if not causes:
+        return
+    problems, fixes = zip(*causes, strict=True)
+    exception = ", unless HA can start it on another node" if machine.managed else ""
+    raise ProxmoxError(
+        f"{machine.short} could not start again on {machine.node} after a reboot. "
+        f"{' '.join(problems)}",
+        f"{' '.join(fixes)} stop_machine still works, but the guest would then stay off until the "
+        f"cause is fixed{exception}.",
+    )
+
+
+def _explain_storages(
+    reader: ClusterReader, request: PowerRequest, config: GuestConfig
+) -> list[Cause]:
+    node = request.before.node
+    volumes = [
+        volume
+        for volume in config.volumes
+        if volume.kind is not VolumeKind.UNUSED and EXISTING_VOLUME.fullmatch(volume.name)
+    ]
+    if not volumes:
+        return []
+    # Each storage that is enabled on a node has a row, if the token may see it.
+    enabled = {
+        row["storage"]
+        for row in request.reader.peek(RESOURCES) or []
+        if row["type"] == "storage" and row["node"] == node
+    }
+    suspects = group_by((v for v in volumes if v.storage not in enabled), lambda v: v.storage)
+    causes = (_explain_storage(reader, node, name, group) for name, group in suspects.items())
+    return [cause for cause in causes if cause]
+
+
+def _explain_storage(
+    reader: ClusterReader, node: str, name: str, volumes: list[Volume]
+) -> Cause | None:
+    """Say why a node cannot use a storage. Returns None unless its configuration proves that."""
+    configs = reader.peek(STORAGE_CONFIGS)
+    if configs is None:
+        return None
+    config = next((config for config in configs if config["storage"] == name), None)
+    storage = f"storage {quote(name)}"
+    if config is None:
+        if not _probe_may_see_storage(reader, name):
+            return None
+        state, fix = "does not exist", f"add {storage} again"
+    elif not is_configured_for(config, node):
+        state, fix = "is restricted to other nodes", f"allow {storage} on {node}"
+    elif parse_bool(config.get("disable")):
+        state, fix = "is disabled", f"enable {storage}"
+    else:
+        return None
+    drives = join_truncated(f"{volume.option} ({volume.kind.value})" for volume in volumes)
+    # An administrator may have disabled a dead storage, which would hang the node's API again.
+    advice = f"If the storage works, an administrator can {fix} in Datacenter > Storage."
+    if all(volume.kind is VolumeKind.ISO for volume in volumes):
+        advice += " Ejecting the ISO in the VM's Hardware also removes that obstacle."
+    return f"It needs {storage} for {drives}, but that storage {state}.", advice
+
+
+def _probe_may_see_storage(reader: ClusterReader, name: str) -> bool:
+    """/storage omits a storage that the token may not see, just like one that was removed."""
+    path = f"/storage/{name}"
+    endpoint: Endpoint[Permissions] = Endpoint(
+        f"access/permissions?path={path}", timeout=DETAIL_TIMEOUT
+    )
+    return has_privilege(reader.peek(endpoint) or {}, path, "Datastore.Audit")
+
+
+def _explain_disks(reader: ClusterReader, machine: Machine, config: GuestConfig) -> list[Cause]:
+    disks = fetch_missing_disk_ids(reader, machine, config.passed_through_disks)
+    if not disks:
+        return []
+    paths = join_truncated(f"{disk.name} ({disk.option})" for disk in disks)
+    problem = f"It needs {paths}, which the node does not list."
+    fix = (
+        f"Run ls -l /dev/disk/by-id on {machine.node} to see what is gone or renamed. Then "
+        "reconnect the disk, or correct or detach that drive in the guest's configuration."
+    )
+    return [(problem, fix)]

@@ -1,0 +1,63 @@
+"""Test how many requests and how much time the checks before a power action take."""
+
+import pytest
+
+from tests.support.overrides import set_response
+from tests.support.replay import load_recording, record_requests
+from tests.support.scenarios import power_scenario
+from tests.support.transcripts import run_scenario
+
+VM = "/nodes/pve2/qemu/300"
+LOST_DISK = {"key": "scsi2", "value": "/dev/disk/by-id/ata-ST4000VN008-2DR166_ZDH1LOST"}
+UNKNOWN_STORAGE = {"key": "scsi1", "value": "nas:300/vm-300-disk-0.qcow2"}
+HANG = {"status": 200, "hangs": True}
+
+
+def list_requests_before_post(recorded, patch):
+    machine = recorded["post"]["path"].rsplit("/", 2)[0]
+    recorded["before"][f"{machine}/status/current"]["data"]["uptime"] = 600
+    urls = record_requests(patch)
+    answer, replay = run_scenario(power_scenario("", recorded), patch)
+    assert answer.data["finished"]
+    paths = [url.partition("/api2/json")[2] for url in urls]
+    return paths[: paths.index(recorded["post"]["path"])], replay
+
+
+@pytest.mark.parametrize(
+    ("name", "count"), [("vm-stop", 3), ("ha-stop", 3), ("ha-shutdown", 4), ("vm-reboot", 8)]
+)
+def test_an_ordinary_guest_costs_only_its_configuration(monkeypatch, name, count):
+    paths, _ = list_requests_before_post(load_recording(name), monkeypatch)
+    assert len(paths) == count
+    assert sum("/config" in path for path in paths) == ("stop" not in name)
+
+
+@pytest.mark.parametrize(
+    "hanging",
+    [
+        [f"{VM}/pending", f"{VM}/config?current=1"],
+        ["/storage", f"{VM}/config?current=1"],
+        ["/access/permissions?path=/storage/nas"],
+        ["/nodes/pve2/disks/list?skipsmart=1"],
+    ],
+)
+def test_checks_that_hang_delay_a_reboot_by_three_seconds(monkeypatch, hanging):
+    recorded = load_recording("vm-reboot")
+    set_response(f"{VM}/pending", [UNKNOWN_STORAGE, LOST_DISK])(recorded)
+    recorded["before"] |= dict.fromkeys(hanging, HANG)
+    paths, replay = list_requests_before_post(recorded, monkeypatch)
+    assert 2.9 < replay.zero < 3.2
+    assert replay.posts[0][1] == {"timeout": "600"}
+    assert not [path for path in paths if "/agent" in path or path.endswith(("smart", "/list"))]
+
+
+def test_a_reboot_sends_no_disk_list_that_the_gate_withholds(monkeypatch):
+    recorded = load_recording("vm-reboot")
+    set_response(f"{VM}/pending", [LOST_DISK])(recorded)
+    for row in recorded["before"]["/cluster/resources"]["data"]:
+        if row["type"] == "storage":  # pvestatd's report has expired, on a node with LVM
+            row |= {"status": "unknown", "plugintype": "lvmthin"}
+    set_response("/nodes", [{"node": "pve2", "status": "unknown"}])(recorded)
+    paths, _ = list_requests_before_post(recorded, monkeypatch)
+    assert "/nodes" in paths  # the gate has asked
+    assert not [path for path in paths if "/disks/" in path]
