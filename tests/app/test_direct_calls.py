@@ -146,3 +146,12 @@ def test_another_error_of_report_progress_is_not_hidden(proxmox, monkeypatch, ca
     call_tool("start_machine", expect=Outcome.CRASH, **TARGET)
     assert "ValueError: broken" in caplog.text
     assert proxmox.posts == []
+
+
+@pytest.mark.parametrize("node", [None, "", " "])
+@pytest.mark.parametrize("tool", ["start_machine", "stop_machine", "reboot_machine"])
+def test_a_power_tool_needs_the_node(proxmox, tool, node):
+    proxmox.add_machine(100, "pve1", status="stopped" if tool == "start_machine" else "running")
+    with pytest.raises(ToolError, match="Nothing was sent to Proxmox: node must be"):
+        asyncio.run(getattr(server, tool)(100, node))
+    assert proxmox.posts == []

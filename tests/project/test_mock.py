@@ -12,7 +12,9 @@ from proxmoxer import ResourceException
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.power import execute, wait
+from src.settings import Settings
 from tests.support.mcp_client import call_tool
+from tests.support.mock_proxmox import ENVIRON, MockProxmox
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT, REPLACEMENTS_BY_MODULE
 from tests.support.process import ROOT
 
@@ -217,3 +219,21 @@ def test_only_a_failed_test_reports_the_unanswered_paths(tmp_path):
     assert requests[0] == f"POST {VM}/status/start"
     assert all(request.startswith(("GET ", "POST ")) for request in requests)
     assert re.findall(r"add_\w+", hint) == ["add_machine", "add_node", "add_storage"]
+
+
+@pytest.mark.parametrize("name", ["proxmoxer.ProxmoxAPI", "src.client.ProxmoxAPI"])
+def test_a_patch_of_either_name_replaces_proxmoxer(monkeypatch, patience, name):
+    mock = MockProxmox()
+    mock.add_node("pve1")
+    monkeypatch.setattr(name, mock.connect)
+    settings = Settings.parse(ENVIRON | {"PROXMOX_URL": "https://127.0.0.1:1"})
+    assert [node.node for node in ProxmoxClient(settings).get_nodes()] == ["pve1"]
+
+
+def test_exported_settings_do_not_reach_a_test():
+    command = [sys.executable, "-m", "pytest", f"{__file__}::test_a_test_starts_without_settings"]
+    subprocess.run(command, cwd=ROOT, env=os.environ | ENVIRON, capture_output=True, check=True)
+
+
+def test_a_test_starts_without_settings():
+    assert [name for name in os.environ if name.startswith("PROXMOX_")] == []

@@ -227,9 +227,10 @@ def test_a_list_without_a_node_has_no_section_on_a_reboot(start_cluster):
     assert titles == ["Problems", "Load", "Notes", "Not checked"]
 
 
-def test_an_empty_node_finds_the_machine_by_its_id(proxmox):
+def test_an_empty_node_finds_a_machine_by_its_id_only_for_reading(proxmox):
     proxmox.add_machine(100, "pve2", status="stopped")
     client = ProxmoxClient()
     assert client.get_machine_status("", 100).node == "pve2"
-    assert client.set_machine_state("", 100, "start").finished
-    assert proxmox.posts == ["nodes/pve2/qemu/100/status/start"]
+    with pytest.raises(ProxmoxError, match="node must be a node name"):
+        client.set_machine_state("", 100, "start")
+    assert proxmox.posts == []
