@@ -11,6 +11,7 @@ import pytest
 
 from src.server import log as logger
 from src.server import mcp
+from src.version import RELEASE
 from tests.support.process import ROOT, Server
 
 SERVER_FILE = str(ROOT / "src/server.py")
@@ -44,7 +45,7 @@ def test_importing_the_file_without_its_package_only_imports_it():
 
 def test_run_path_runs_the_file_as_a_script(tmp_path):
     script = f"import runpy; runpy.run_path({SERVER_FILE!r})"
-    assert run_script(script, "--version", cwd=tmp_path).startswith("mcp-proxmox 1.")
+    assert run_script(script, "--version", cwd=tmp_path).startswith(f"mcp-proxmox {RELEASE}+")
 
 
 def test_a_server_that_the_sdk_loads_has_an_audit_log(configured, sample_cluster, tmp_path):

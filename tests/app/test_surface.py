@@ -19,6 +19,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import VARIABLES, Settings
 from src.tls import CA_BUNDLE_VARIABLES
+from src.version import RELEASE
 from tests.support.cluster import Cluster
 from tests.support.golden import ANSWERS, assert_golden_text
 from tests.support.mcp_client import Patch
@@ -71,7 +72,7 @@ def test_the_public_interface_of_released_versions_is_unchanged(
         hidden = f", without {', '.join(removed)}" if removed else ""
         notes = ", with notes" if server.mcp.shows_notes else ""
         lines.append(f"mcp-proxmox {options}".rstrip() + f": {exit_info.value.code}{hidden}{notes}")
-    assert "mcp-proxmox 1.0.0" in capfd.readouterr().out
+    assert f"mcp-proxmox {RELEASE}+" in capfd.readouterr().out
 
     lines += ["", "# Variables", *VARIABLES, *CA_BUNDLE_VARIABLES]
     for module in PUBLIC_MODULES:

@@ -1,4 +1,4 @@
-"""Test the links and anchors of the four pages."""
+"""Test the links and anchors of the pages."""
 
 import re
 from urllib.parse import urlsplit
@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.process import ROOT
 
-PAGES = ("README.md", "src/SETUP.md", "src/REFERENCE.md", "src/README.md")
+PAGES = ("README.md", "src/SETUP.md", "src/REFERENCE.md", "src/README.md", "src/CHANGELOG.md")
 
 
 def read_prose(path):
