@@ -15,7 +15,7 @@ from ..cluster.guests.config import (
 )
 from ..cluster.storage.unlisted_disks import fetch_missing_disk_ids
 from ..models import Machine, ProxmoxError
-from ..text.formatting import group_by, join_truncated
+from ..text.formatting import group_by, join_present, join_truncated
 from ..text.sanitize import quote
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import RESOURCES, Permissions
@@ -43,12 +43,20 @@ def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> 
     if not causes:
         return
     problems, fixes = zip(*causes, strict=True)
-    exception = ", unless HA can start it on another node" if machine.managed else ""
     raise ProxmoxError(
         f"{machine.short} could not start again on {machine.node} after a reboot. "
         f"{' '.join(problems)}",
-        f"{' '.join(fixes)} stop_machine still works, but the guest would then stay off until the "
-        f"cause is fixed{exception}.",
+        join_present(*fixes, _describe_stop(machine), separator=" "),
+    )
+
+
+def _describe_stop(machine: Machine) -> str:
+    if machine.ha in ("freeze", "error"):  # HA would not carry out a stop
+        return ""
+    exception = ", unless HA can start it on another node" if machine.managed else ""
+    return (
+        "stop_machine still works, but the guest would then stay off until the cause is "
+        f"fixed{exception}."
     )
 
 
@@ -118,6 +126,7 @@ def _explain_disks(reader: ClusterReader, machine: Machine, config: GuestConfig)
     problem = f"It needs {paths}, which the node does not list."
     fix = (
         f"Run ls -l /dev/disk/by-id on {machine.node} to see what is gone or renamed. Then "
-        "reconnect the disk, or correct or detach that drive in the guest's configuration."
+        "reconnect the disk, or correct or detach that drive in the guest's configuration. If it "
+        "is an optical drive, which Proxmox never lists, add media=cdrom to it instead."
     )
     return [(problem, fix)]

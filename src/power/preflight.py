@@ -123,6 +123,8 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
         raise ProxmoxError(f"{machine.label} is in HA state error", HA_ERROR_ADVICE)
     if request.action == "reboot" and machine.ha in ("migrate", "relocate"):
         raise ProxmoxError(f"HA is moving {machine.label} to another node")
+    if request.action == "reboot" and machine.ha == "request_stop":
+        refuse_if_busy(request, "shutdown")  # it has no task while it waits for a worker
     is_rebooting = any(
         task.is_running and ACTION_BY_TASK_TYPE.get(task.type) == "reboot"
         for task in request.earlier_tasks

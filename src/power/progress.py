@@ -197,8 +197,8 @@ def may_still_succeed(request: PowerRequest, progress: Progress, is_reached: boo
     return machine.managed and machine.ha != "error" and not is_reached
 
 
-def find_competing_shutdown(request: PowerRequest, progress: Progress) -> Task | None:
-    """Return a shutdown or a VM's reboot that ran during a forced stop, and has not failed."""
+def find_guest_shutdown(request: PowerRequest, progress: Progress) -> Task | None:
+    """Return a shutdown or a VM's reboot that ran beside the action's task, and has not failed."""
     since = parse_start_time(request.task)
     running_before = [task for task in request.earlier_tasks if task.is_running]
     upids = {task.upid for task in running_before}

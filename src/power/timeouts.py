@@ -18,17 +18,10 @@ from .request import PowerRequest
 GUEST_TIMEOUT = 10 * MINUTE  # what Proxmox itself gives a VM with a guest agent
 WINDOWS_TIMEOUT = 30 * MINUTE  # Windows installs updates while it shuts down
 TYPICAL_GUEST_BOOT_SECONDS = MINUTE  # a guest that is still booting may miss a shutdown request
-EARLIER_TIMEOUT = (
-    "An earlier request may have set the timeout, which Proxmox does not show. The default is "
-    "60 s, but these tools usually ask for 10 minutes or more."
-)
+EARLIER_TIMEOUT = "An earlier request may have set the timeout, which Proxmox does not show."
 # A VM's reboot waits 60 s after pressing the power button, but 600 s for a guest agent. Since
 # qemu-server 8.3.4, it presses the button if the agent does not answer.
-DEFAULT_REBOOT_TIMEOUT = (
-    "The timeout is the VM's own shutdown timeout: by default 60 s, or up to 10 minutes with a "
-    "guest agent."
-)
-DEFAULT_HA_TIMEOUT = "The timeout is HA's default of 60 s."
+DEFAULT_REBOOT_TIMEOUT = "by default 60 s, or up to 10 minutes with a guest agent"
 
 
 def fetch_timeout(reader: ClusterReader, request: PowerRequest) -> int | None:
@@ -78,10 +71,15 @@ def _probe_frozen(reader: ClusterReader, request: PowerRequest) -> bool:
 
 def describe_timeout(request: PowerRequest) -> str:
     """Say which timeout applies to a reboot, or to a shutdown by HA."""
-    is_ha_shutdown = request.action == "shutdown"
+    machine = request.before
+    is_vm_reboot = request.action == "reboot" and machine.type == "qemu"
+    default = DEFAULT_REBOOT_TIMEOUT if is_vm_reboot else "by default 60 s"
     # HA takes a request to stop a guest only in the state "started" (`next_state_started`).
-    if request.was_in_progress or (is_ha_shutdown and request.before.ha != "started"):
-        return EARLIER_TIMEOUT
+    if request.was_in_progress or (request.action == "shutdown" and machine.ha != "started"):
+        ours = "" if is_vm_reboot and machine.managed else " These tools usually ask for more."
+        return f"{EARLIER_TIMEOUT} It is {default}.{ours}"
     if request.timeout:
         return f"The timeout is {format_duration(request.timeout)}."
-    return DEFAULT_HA_TIMEOUT if is_ha_shutdown else DEFAULT_REBOOT_TIMEOUT
+    if is_vm_reboot:
+        return f"The timeout is the VM's own shutdown timeout: {default}."
+    return "The timeout is HA's default of 60 s."

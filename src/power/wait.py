@@ -63,11 +63,10 @@ def _keep_if_cut_off(request: PowerRequest, previous: Progress, latest: Progress
         latest.machine.status == "unknown" and time.monotonic() >= request.reader.api.deadline
     )
     has_polled = previous.machine is not request.before
-    # A status from before a task's failure could show the process of a start that has ended.
-    has_just_failed = find_failure(request, latest) and not find_failure(request, previous)
-    if not (is_cut_off and has_polled) or has_just_failed:
-        return latest
-    return previous._replace(exit_status=latest.exit_status or previous.exit_status)
+    # The previous status is outdated once a task has ended or failed.
+    has_ended = latest.exit_status and not previous.exit_status
+    has_failed = find_failure(request, latest) and not find_failure(request, previous)
+    return previous if is_cut_off and has_polled and not (has_ended or has_failed) else latest
 
 
 def _is_final(

@@ -110,3 +110,11 @@ def test_the_forced_stop_of_an_ha_guest_is_sent_once_its_reboot_has_timed_out(pr
     path = add_ha_guest(proxmox, "started", [timed_out])
     act("stop")
     assert proxmox.posts == [f"{path}/status/stop"]
+
+
+@pytest.mark.parametrize("type", KINDS)
+def test_a_reboot_is_not_sent_while_a_shutdown_waits_for_a_worker(proxmox, type):
+    add_ha_guest(proxmox, "request_stop", [build_task("hastop", "OK", end=-119)], type)
+    with pytest.raises(ProxmoxError, match=r"A shutdown .* in progress\. Nothing was sent"):
+        act("reboot")
+    assert proxmox.posts == []

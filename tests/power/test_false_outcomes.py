@@ -84,7 +84,6 @@ def test_a_task_that_ends_in_the_last_round_is_not_said_to_be_running(monkeypatc
 
     monkeypatch.setattr(Replay, "_look_up_get", end_task_late)
     scenario = power_scenario("", load_recording("vm-shutdown-ignored"))
-    expect = Outcome.SUCCESS if exit_status == "OK" else Outcome.ERROR
-    answer, replay = run_scenario(scenario, monkeypatch, expect)
+    answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
     assert replay.clock.now >= 50
-    assert ("The task has ended" if exit_status == "OK" else exit_status) in answer.text
+    assert ("status could not be read" if exit_status == "OK" else exit_status) in answer.text

@@ -115,3 +115,10 @@ def test_what_is_unknown_does_not_refuse_a_reboot(proxmox, config, path, respons
 def test_a_guest_that_cannot_start_again_can_still_be_stopped(proxmox, action):
     add_guest(proxmox, config=DISK | LOST_DISK)
     assert act(action).status == "stopped"
+
+
+def test_a_refusal_offers_no_stop_that_ha_would_not_carry_out(proxmox):
+    add_guest(proxmox, ha="freeze", **NEEDS_STORAGE["a mount point"])
+    with pytest.raises(ProxmoxError, match="could not start again") as caught:
+        act("reboot")
+    assert "stop_machine" not in caught.value.advice

@@ -134,3 +134,21 @@ def test_a_shutdown_that_ha_has_already_accepted_keeps_its_unknown_timeout(proxm
     message = act("shutdown").message
     assert "An earlier request may have set the timeout" in message
     assert "The timeout is" not in message
+
+
+@pytest.mark.parametrize("state", ["migrate", "relocate"])
+def test_no_power_cut_is_announced_for_a_shutdown_that_ha_may_have_dropped(proxmox, state):
+    hand_to_ha(proxmox, add_guest(proxmox, ha=state), "shutdown")
+    message = act("shutdown").message
+    assert "HA may have dropped the request" in message
+    assert message.endswith("see Datacenter > HA.")
+    assert "timeout" not in message
+
+
+def test_a_joined_reboot_of_an_ha_vm_has_proxmoxs_timeout(proxmox):
+    add_guest(proxmox, ha="started")
+    task = build_task("qmreboot")
+    proxmox.responses[TASKS_PATH] = [task]
+    proxmox.responses[f"{TASKS_PATH}/{task['upid']}/status"] = {"status": "running"}
+    message = act("reboot").message
+    assert "up to 10 minutes with a guest agent. If the VM goes off" in message

@@ -40,7 +40,8 @@ from .disk_lists import prefetch_disk_lists
 # SAS disk begins with 5, and that of an iSCSI LUN usually with 6.
 KERNEL_PATH = re.compile(r"/dev/(sd|nvme)\w+")
 ID_PATH = re.compile(r"/dev/disk/by-id/(ata-|nvme-|usb-|wwn-0x5|scsi-35).+")
-OPTICAL_MODEL = re.compile(r"DVD|BD[-_]R|CD[-_]?R")  # such a drive has an `ata-` or `usb-` ID too
+# An optical drive has an `ata-` or `usb-` ID too, which nearly always has one of these.
+OPTICAL_MODEL = re.compile(r"DVD|BD[-_]R|CD[-_]?R|DRW|_BW-|ATAPI|Slimtype")
 
 
 class NeededDisk(NamedTuple):
