@@ -99,7 +99,9 @@ def has_expired_ca(certificates: str) -> bool:
     return bool(expiries) and max(expiries) < time.time()
 
 
-def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLContext:
+def create_tls_context(
+    ca: str, verify: bool, public_bundle: str, socket_class: type[ssl.SSLSocket]
+) -> ssl.SSLContext:
     """Create an SSL context that trusts the certificates in `ca`, or by default the public CAs."""
     bundles = [os.environ.get(name, "") for name in CA_BUNDLE_VARIABLES]
     default_bundle = next(filter(os.path.exists, bundles), public_bundle)
@@ -115,6 +117,7 @@ def create_tls_context(ca: str, verify: bool, public_bundle: str) -> ssl.SSLCont
             f"The CA bundle {default_bundle} is unreadable or has no certificates",
             f"Correct or unset the environment variable {' or '.join(CA_BUNDLE_VARIABLES)}.",
         ) from None
+    context.sslsocket_class = socket_class
     # Strict mode, the default since Python 3.13, rejects the CAs that Proxmox created before 2026.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     # Allow trusting a node's certificate without its CA. This is the default since Python 3.13.

@@ -49,6 +49,8 @@ from .wait import CALL_TIMEOUT, wait_for_outcome
 CHECK_TIMEOUT = 3.0  # seconds for the checks whose result may stay unknown
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
+# The node, the process and its start, the time, and then the task's type, ID and user.
+UPID = re.compile(r"UPID:[\w.-]{1,63}(:\w{1,16}){2}:[\dA-Fa-f]{1,16}(:[^:\s/]{0,200}){2,4}")
 # `fork_worker` in pve-common lets the task run, and only then adds it to the node's task list. No
 # other step after that point can fail the request. Its errors name the list or the list's lock.
 TASK_LIST_ERROR = re.compile(r"/var/log/pve/tasks/(active|\.active\.lock)")
@@ -294,4 +296,7 @@ def _post_forced_stop(api: Api, path: str) -> str:
 
 
 def _post(api: Api, path: str, **params: int) -> str:
-    return str(send_by_deadline(api, lambda: api.post(path, **params)))
+    upid = str(send_by_deadline(api, lambda: api.post(path, **params)))
+    if not (UPID.fullmatch(upid) and upid.isprintable()):  # it goes into paths and the audit log
+        raise ProxmoxError(f"The response from {api.url} names no task", lost=True)
+    return upid

@@ -16,11 +16,12 @@ from requests.utils import get_environ_proxies
 from ..models import ProxmoxError
 from ..settings import Settings
 from .cache import Request, ResponseCache
-from .connection import Connection, UnknownSenderError, parse_node_from_path
+from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
     TokenRejectedByNodeError,
     build_not_proxmox_error,
+    build_too_large_error,
     error_from_exception,
     error_from_foreign_response,
     error_from_response,
@@ -28,6 +29,7 @@ from .errors import (
 )
 from .gate import Gate
 from .pvestatd import Pvestatd
+from .responses import ResponseTooLargeError, UnknownSenderError
 from .route import Route
 from .scheduler import Scheduler
 from .workers import WorkerPool
@@ -135,11 +137,14 @@ class Api:
         except ResourceException as error:
             failure = error_from_response(error, url, node, self.settings)
         except UnknownSenderError as error:
-            failure = error_from_unknown_sender(error.response, url, self.settings)
+            failure = error_from_unknown_sender(error.response, url)
         except requests.HTTPError as error:
-            failure = error_from_foreign_response(error.response, url, self.settings)
+            failure = error_from_foreign_response(error.response, url)
             # A proxy can also replace the response to an action that Proxmox has carried out.
             failure.lost |= method == "post"
+        except ResponseTooLargeError:
+            failure = build_too_large_error(url)
+            failure.lost = method == "post"
         except (requests.TooManyRedirects, InvalidJSONError):
             failure = build_not_proxmox_error(url)
         except requests.RequestException as error:

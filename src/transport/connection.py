@@ -2,9 +2,8 @@
 
 import re
 import time
-from contextlib import suppress
+from collections.abc import Iterator
 from email.utils import parsedate_to_datetime
-from http import HTTPStatus
 from itertools import count
 from threading import Lock, Semaphore
 from typing import Any
@@ -12,13 +11,14 @@ from typing import Any
 import requests
 from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
-from requests.exceptions import InvalidJSONError
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 from urllib3.exceptions import ProtocolError
 
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..tls import create_tls_context
+from .responses import check_sender, parse_error_message, read_body, redact
+from .tls_socket import DeadlineSocket
 
 CONNECT_TIMEOUT = 5.0
 READ_TIMEOUT = 31.0  # just above the 30 s after which Proxmox reports that a node timed out
@@ -30,8 +30,8 @@ MAX_CONNECTIONS = 128  # the size of the keep-alive pool
 INITIAL_CONNECTIONS = 8
 REQUESTS_PER_NEW_CONNECTION = 8  # of those that find all connections busy
 MAX_WAIT_FOR_CONNECTION = 0.15  # seconds; the busy connections may all be waiting for a hung node
-PROXMOX_RESULT = re.compile(rb'\s*\{.*?"data"\s*:', re.DOTALL)  # other keys can come first
-CHUNKED = "chunked transfer encoding not supported"  # pveproxy refuses such a request unread
+# Through a proxy, urllib3 wraps the socket's error in a ProxyError instead of a ProtocolError.
+BROKEN_CONNECTION_ERRORS = (ProtocolError, ConnectionResetError, ConnectionAbortedError)
 # The requests that can hang on a dead mount, pool or disk; see gate.py. Without `healthonly`,
 # disks/smart is sent only after disks/list has run smartctl on the same disk.
 GATED_PATH = re.compile(
@@ -40,10 +40,6 @@ GATED_PATH = re.compile(
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
-
-
-class UnknownSenderError(requests.HTTPError):
-    """An HTTP error for a POST that can be from pveproxy, but just as well from a proxy."""
 
 
 class Connection(HTTPAdapter):
@@ -55,8 +51,9 @@ class Connection(HTTPAdapter):
         self._idle_lock = Lock()
         self._free_connections = Semaphore(INITIAL_CONNECTIONS)
         self._busy_count = count(1)  # counts the requests that find all connections busy
+        self._secret = settings.token_secret
         self._tls_context = create_tls_context(
-            settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH
+            settings.ca, settings.verify_ssl, DEFAULT_CA_BUNDLE_PATH, DeadlineSocket
         )
         super().__init__(pool_maxsize=MAX_CONNECTIONS)
 
@@ -82,30 +79,22 @@ class Connection(HTTPAdapter):
             try:
                 response = super().send(request, **options)
             except requests.ConnectionError as error:
-                if not _may_be_repeated(request) or not isinstance(
-                    error.__context__, ProtocolError
-                ):
+                if not _may_be_repeated(request) or not _has_connection_broken(error):
                     raise
                 response = super().send(request, **options)
-            _ = response.content  # reading the body returns the connection to the pool
         finally:
             free_connections.release()  # even if it was not acquired, as the pool has then grown
         self._last_used = time.time()
         self.date = response.headers.get("Date", "")
+        redact(response, self._secret)
+        check_sender(response, request.method)
         if response.status_code >= 400:
-            if not _is_proxmox_error(response):
-                raise requests.HTTPError(response=response)
-            if request.method == "POST" and not _is_certainly_from_proxmox(response):
-                raise UnknownSenderError(response=response)
-            # proxmoxer reports the reason phrase, which is only the message's first line. A
-            # proxy may have replaced it, so a plain body is better too.
-            if not response.text.startswith("{"):
-                response.reason = response.text.strip() or response.reason
-            with suppress(ValueError, KeyError, TypeError):
-                response.reason = str(response.json()["message"]).strip()
-        elif not PROXMOX_RESULT.match(response.content):
-            # For another service's JSON, proxmoxer raises errors that look like our bugs.
-            raise InvalidJSONError(response=response)
+            response.reason = parse_error_message(response)  # proxmoxer reports only the reason
+        return response
+
+    def build_response(self, *args: Any) -> Response:
+        response = super().build_response(*args)
+        read_body(response)
         return response
 
     def _close_if_idle(self) -> None:
@@ -137,30 +126,16 @@ def _may_be_repeated(request: PreparedRequest) -> bool:
     return request.method == "GET" and not GATED_PATH.search(str(request.url))
 
 
-def _is_proxmox_error(response: Response) -> bool:
-    """Whether an HTTP error can be from pveproxy.
-
-    The Server header cannot decide this, because a reverse proxy replaces it in all responses.
-    """
-    status = response.status_code
-    body = response.text.strip()
-    if status in (401, 403):
-        # pveproxy sends no challenge, and no body but its JSON or its reason, which is specific.
-        is_bare = body in ("", response.reason) and response.reason != "Forbidden"
-        return (is_bare or '"data"' in body) and "WWW-Authenticate" not in response.headers
-    return (status in (400, 500, 501) or status >= 595) and not body.startswith(("<", "[", '"'))
+def _has_connection_broken(error: BaseException) -> bool:
+    return any(isinstance(cause, BROKEN_CONNECTION_ERRORS) for cause in walk_exception_chain(error))
 
 
-def _is_certainly_from_proxmox(response: Response) -> bool:
-    """Whether an error that can be from pveproxy has a form that no proxy's own error has."""
-    body = response.text.strip()
-    if response.status_code >= 595 or PROXMOX_RESULT.match(response.content) or body == CHUNKED:
-        return True
-    # pveproxy puts its message in the reason phrase, where a proxy has the standard one.
-    reason = response.reason or ""
-    if reason.lower() in ("", HTTPStatus(response.status_code).phrase.lower()):
-        return False
-    return not body or body.startswith("{") or response.status_code == 401
+def walk_exception_chain(error: Any) -> Iterator[BaseException]:
+    """Yield an exception and all the exceptions that requests and urllib3 wrapped in it."""
+    while isinstance(error, BaseException):
+        yield error
+        wrapped = (argument for argument in error.args if isinstance(argument, BaseException))
+        error = error.__cause__ or next(wrapped, None)
 
 
 def parse_node_from_path(path: str) -> str:

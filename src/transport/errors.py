@@ -3,25 +3,28 @@
 import re
 import socket
 import ssl
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from enum import Enum, auto
 from traceback import walk_tb
 from typing import Any
 
 import requests
 from proxmoxer import ResourceException  # type: ignore[import-untyped]
-from urllib3.exceptions import NewConnectionError
+from urllib3.exceptions import NewConnectionError, ReadTimeoutError
 
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.sanitize import quote, quote_proxmox, sanitize
 from ..tls import EXPORT_CA_STEPS, RENEW_CA_STEPS, has_expired_ca
+from .connection import walk_exception_chain
 from .permissions import POWER_PRIVILEGE, build_missing_privilege_error
+from .responses import MAX_RESPONSE_MIB, REDACTED, UNPARSED_REQUEST
 
 # requests raises this for a socks5:// proxy, because its optional SOCKS package is not installed.
 SOCKS_ERROR = requests.exceptions.InvalidSchema
 PROXY_ERRORS = (SOCKS_ERROR, requests.exceptions.ProxyError, requests.exceptions.InvalidURL)
 CONNECT_ERRORS = (NewConnectionError, requests.ConnectTimeout)
+TIMEOUT_ERRORS = (requests.Timeout, ReadTimeoutError)  # the second while the body is read
 # SSLError and ProxyError prove nothing: urllib3 also raises them while it reads the response.
 ERRORS_BEFORE_SENDING = (SOCKS_ERROR, requests.exceptions.InvalidURL, *CONNECT_ERRORS)
 PORT_ADVICE = "PROXMOX_URL uses port 8006 unless it names another: for a proxy on 443, add :443."
@@ -70,7 +73,7 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
         ),
     ),
     (
-        requests.Timeout,
+        TIMEOUT_ERRORS,
         "the request timed out",
         "Proxmox may be overloaded, or a node may be down. Try again in a minute.",
     ),
@@ -142,6 +145,10 @@ class TokenRejectedByNodeError(ProxmoxError):
     """A node answered 401 to a request that the node at the URL had accepted and forwarded."""
 
 
+class CallCancelledError(ProxmoxError):
+    """A request was not sent, because the call that wanted it has been cancelled."""
+
+
 class ConnectionLostError(ProxmoxError):
     """The connection broke before the response arrived, and before any timeout."""
 
@@ -196,6 +203,11 @@ def is_timeout(error: object) -> bool:
     return isinstance(error, ProxmoxError) and error.lost
 
 
+def is_unsupported(error: ProxmoxError) -> bool:
+    """Whether Proxmox itself has answered that it lacks an endpoint."""
+    return error.status == 501 and not isinstance(error, NotProxmoxError)
+
+
 def is_unanswered(error: object) -> bool:
     """Whether a request got no response from its node: it was lost, withheld or not forwarded."""
     # HTTP 595 and above mean that pveproxy could not forward the request.
@@ -216,7 +228,7 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
 
     The error's `lost` attribute is set if Proxmox may have received the request.
     """
-    causes = list(_walk_exception_chain(error))
+    causes = list(walk_exception_chain(error))
     lost = not any(_happened_before_sending(cause) for cause in causes)
     target = f"node {node} through {url}" if node and lost else url
     for cause in causes:
@@ -228,7 +240,7 @@ def error_from_exception(error: Exception, url: str, node: str, settings: Settin
                 f"The certificate of {url} is not trusted: {reason}",
                 f"{advice} {settings.about}".strip(),
             )
-    if lost and not isinstance(error, requests.Timeout):
+    if lost and not any(isinstance(cause, TIMEOUT_ERRORS) for cause in causes):
         return ConnectionLostError(
             f"Cannot reach {target}: {CLOSED_REASON}", CLOSED_ADVICE, lost=True
         )
@@ -262,14 +274,6 @@ def _describe_certificate_error(
     return error.verify_message, TRUST_CA_ADVICE
 
 
-def _walk_exception_chain(error: Any) -> Iterator[BaseException]:
-    """Yield an exception and all the exceptions that requests and urllib3 wrapped in it."""
-    while isinstance(error, BaseException):
-        yield error
-        wrapped = (argument for argument in error.args if isinstance(argument, BaseException))
-        error = error.__cause__ or next(wrapped, None)
-
-
 def build_not_proxmox_error(
     url: str,
     status: int = 0,
@@ -284,9 +288,7 @@ def build_not_proxmox_error(
     )
 
 
-def error_from_foreign_response(
-    response: requests.Response, url: str, settings: Settings
-) -> ProxmoxError:
+def error_from_foreign_response(response: requests.Response, url: str) -> ProxmoxError:
     """Build the error for an HTTP error from another server: who answered, and with what."""
     sender = "A proxy or another service"
     if response.text.startswith("authentication failed"):
@@ -294,16 +296,21 @@ def error_from_foreign_response(
     answer = f"{response.status_code} {response.reason}"
     if server := response.headers.get("Server"):
         answer += f", Server: {server}"
-    answer = quote(sanitize(answer.replace(settings.token_secret, "***")))
+    answer = quote(sanitize(answer))
     return build_not_proxmox_error(url, response.status_code, f"{sender} answered {answer}")
 
 
-def error_from_unknown_sender(
-    response: requests.Response, url: str, settings: Settings
-) -> ProxmoxError:
+def build_too_large_error(url: str) -> ProxmoxError:
+    return ProxmoxError(
+        f"A response from {url} exceeded the limit of {MAX_RESPONSE_MIB} MiB",
+        "Check that PROXMOX_URL points at Proxmox VE, and look for a task with a very long log.",
+    )
+
+
+def error_from_unknown_sender(response: requests.Response, url: str) -> ProxmoxError:
     """Build the error for a POST's HTTP error that does not show whether Proxmox has sent it."""
     answer = f"{response.status_code} {response.text.strip() or response.reason}"
-    answer = quote(sanitize(answer.replace(settings.token_secret, "***")))
+    answer = quote(sanitize(answer))
     cause = f"{url} answered {answer}, which may come from a proxy"
     return ProxmoxError(cause, PROXY_ADVICE, response.status_code, lost=True)
 
@@ -311,14 +318,15 @@ def error_from_unknown_sender(
 def error_from_response(
     error: ResourceException, url: str, node: str, settings: Settings
 ) -> ProxmoxError:
-    """Build the error for an HTTP error from Proxmox itself, with the secret redacted."""
+    """Build the error for an HTTP error from Proxmox itself."""
     status = int(error.status_code)
     detail = str(error.content or "")
     if isinstance(error.errors, dict):
         for parameter, reason in error.errors.items():
             if isinstance(reason, str):  # for an empty body, proxmoxer puts bytes here
                 detail += f" {parameter}: {reason}"
-    detail = sanitize(detail.replace(settings.token_secret, "***"), 300)
+    # With a mock in place of proxmoxer, the error has not passed `redact`.
+    detail = sanitize(detail.replace(settings.token_secret, REDACTED), 300)
     result = _build_error_for_status(status, detail, url, node, settings)
     result.status = status
     result.detail = detail
@@ -360,7 +368,7 @@ def _build_error_for_status(
     if status == 501 and "chunked" in detail:
         cause = f"A proxy in front of Proxmox sent the request in chunks. {quotation}"
         return ProxmoxError(cause, CHUNKED_ADVICE)
-    if status in (400, 501):  # 501: this version lacks the endpoint
+    if status in (400, 501, UNPARSED_REQUEST):  # 501: this version lacks the endpoint
         return ProxmoxError(quotation)
     if status == 500:
         advice = "Try again in a minute. If the error persists, check the node's system log."

@@ -6,7 +6,14 @@ from typing import NamedTuple
 from ..models import ProxmoxError
 from ..text.times import MINUTE
 from .cache import Ttl
-from .errors import NotProxmoxError, Obstacle, TokenRejectedByNodeError, WithheldError, is_timeout
+from .errors import (
+    NotProxmoxError,
+    Obstacle,
+    TokenRejectedByNodeError,
+    WithheldError,
+    is_timeout,
+    is_unsupported,
+)
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
@@ -83,7 +90,7 @@ def _describe_error(error: ProxmoxError) -> str:
         return f"the token needs {error.privilege}"
     if isinstance(error, TokenRejectedByNodeError):
         return "the node rejects the API token"
-    if error.status == 501:
+    if is_unsupported(error):
         return "not supported by this Proxmox VE version"
     if error.status >= 595 and "certificate" in error.detail:
         return "other nodes do not trust the node's certificate"

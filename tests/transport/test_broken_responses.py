@@ -113,3 +113,15 @@ def test_a_post_to_a_proxy_that_is_down_was_not_sent(configured, monkeypatch, re
     with pytest.raises(ProxmoxError, match="the proxy is unreachable") as caught:
         ProxmoxClient().api.post(REBOOT_PATH)
     assert not caught.value.lost
+
+
+def test_a_get_is_repeated_if_a_tunnel_has_closed(configured, cluster, proxy):
+    async def drop_once(request):
+        cluster.raw.clear()
+        return await drop_connection(request)
+
+    client = ProxmoxClient()
+    client.get_version()
+    cluster.raw["/version"] = drop_once
+    assert client.get_version()
+    assert not cluster.raw

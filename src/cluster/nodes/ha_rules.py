@@ -5,6 +5,7 @@ from typing import TypedDict
 
 from ...models import Machine
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.errors import is_unsupported
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool
 
@@ -81,9 +82,9 @@ def probe_ha_rules_known(reader: ClusterReader) -> bool:
 def _probe_has_groups(reader: ClusterReader) -> bool:
     """Whether this version lacks the endpoint for rules. Any other failure is recorded as a gap."""
     error = reader.fetch_error(HA_RULES)
-    if error and error.status != 501:
+    if error and not is_unsupported(error):
         reader.gaps.add("HA rules", error)
-    return error is not None and error.status == 501
+    return error is not None and is_unsupported(error)
 
 
 def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:

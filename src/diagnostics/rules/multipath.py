@@ -10,6 +10,7 @@ from ...text.formatting import (
 from ...text.sanitize import quote, sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import NO_GAP, Endpoint
+from ...transport.errors import is_unsupported
 from ...transport.values import Flag, parse_bool, parse_rows
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
@@ -37,7 +38,7 @@ SAN_STATUS: Endpoint[dict[str, list[LunRow]]] = Endpoint(
 def check_multipath(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     error = reader.fetch_error(SAN_STATUS)
-    if error and error.status != 501:  # older versions lack this endpoint
+    if error and not is_unsupported(error):  # older versions lack this endpoint
         reader.gaps.add("multipath LUNs", error)
     for lun in parse_rows(reader.fetch_dict(SAN_STATUS).get("luns")):
         states = {node: row.get("state") for node, row in (lun.get("nodes") or {}).items()}

@@ -1,0 +1,115 @@
+"""Test responses that are too large, never end, contain the secret or come from a proxy."""
+
+import asyncio
+import gzip
+import sys
+
+import pytest
+from aiohttp import web
+
+from src.client import ProxmoxClient
+from src.models import ProxmoxError
+from src.transport.errors import is_dropped
+from tests.support.cluster import add_fakepve_task
+from tests.support.mock_guest import act
+from tests.support.process import Server
+from tests.support.secret import SECRET
+
+VM_LIST = "/nodes/pve1/qemu"
+MEBIBYTE = bytes(1 << 20)
+# RLIMIT_DATA also counts the threads' stacks, so they are small.
+CAPPED_SERVER = """
+import resource, threading
+resource.setrlimit(resource.RLIMIT_DATA, (600 << 20, 600 << 20))
+threading.stack_size(1 << 19)
+from src.server import main
+main()
+"""
+
+
+def respond(status, reason, body):
+    async def handle(_):
+        return web.Response(status=status, reason=reason, text=body)
+
+    return handle
+
+
+async def send_bomb(_):
+    return web.Response(body=800 * gzip.compress(MEBIBYTE), headers={"Content-Encoding": "gzip"})
+
+
+async def send_endlessly(request):
+    response = web.StreamResponse()
+    await response.prepare(request)
+    while True:
+        await response.write(MEBIBYTE)
+
+
+@pytest.mark.parametrize("handler", [send_bomb, send_endlessly])
+def test_an_oversized_response_is_a_gap_and_the_next_call_works(configured, cluster, handler):
+    cluster.pve.add_vm(100, "web")
+    cluster.raw[VM_LIST] = handler
+    with Server([sys.executable, "-c", CAPPED_SERVER]) as server:
+        first = server.call_tool("list_machines")
+        cluster.raw.clear()
+        second = server.call_tool("list_machines")
+    assert "exceeded the limit of 64 MiB" in first["content"][0]["text"].partition("Not checked")[2]
+    assert "exceeded" not in second["content"][0]["text"]
+
+
+@pytest.mark.parametrize(
+    "start",
+    [b"HTTP/1.1 200 OK\r\nServer: ", b"HTTP/1.1 200 OK\r\nContent-Length: 99999\r\n\r\n"],
+    ids=["headers", "body"],
+)
+def test_a_response_that_trickles_ends_at_its_deadline(configured, cluster, monkeypatch, start):
+    async def trickle(request):
+        transport = request.transport
+        transport.write(start)
+        while not transport.is_closing():
+            transport.write(b" ")
+            await asyncio.sleep(0.02)
+        return web.Response()
+
+    cluster.raw["/version"] = trickle
+    monkeypatch.setattr("src.client.READ_TIMEOUT", 0.3)
+    with pytest.raises(ProxmoxError, match="the request timed out") as caught:
+        ProxmoxClient().get_version()
+    assert not is_dropped(caught.value)
+
+
+def test_the_secret_in_a_tasks_error_is_redacted(call, cluster):
+    cluster.pve.add_vm(100, "web")
+    status = f"command 'curl -H Authorization:PVEAPIToken=mcp@pve!t={SECRET}' failed: got timeout"
+    add_fakepve_task(cluster, "pve1", "qmstart:100", int(ProxmoxClient().api.now), status=status)
+    assert "mcp@pve!t=***" in call("list_infrastructure").text
+
+
+@pytest.mark.parametrize("data", [None, "OK\naudit action=stop", f"UPID:{'x' * 5000}"])
+def test_a_response_that_is_no_upid_stays_out_of_the_audit_log(proxmox, caplog, data):
+    caplog.set_level("INFO", "mcp-proxmox")
+    proxmox.add_machine(100, "pve1", status="stopped")
+    proxmox.responses["nodes/pve1/qemu/100/status/start"] = data
+    with pytest.raises(ProxmoxError, match=r"outcome is unknown.*names no task"):
+        act("start")
+    assert [" task=none " in line for line in caplog.messages] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("response", "reason"),
+    [
+        ((501, "Not Implemented", "Not Implemented"), "A proxy or another service answered"),
+        ((501, "Not Implemented", "<html>"), "A proxy or another service answered"),
+        ((501, "Not Implemented", '{"data":null}'), "not supported by this Proxmox VE version"),
+        (
+            (506, "unable to parse request header", "unable to parse request header"),
+            'Proxmox says: "unable to parse request header"',
+        ),
+    ],
+)
+def test_an_error_is_attributed_to_its_sender(call, cluster, response, reason):
+    cluster.pve.add_vm(100, "web")
+    cluster.raw[VM_LIST] = respond(*response)
+    lines = call("list_machines").text.splitlines()
+    (gap,) = (line for line in lines if "live machine status" in line)
+    assert reason in gap
