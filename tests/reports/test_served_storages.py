@@ -320,8 +320,8 @@ def test_a_vm_that_may_be_frozen_is_not_asked(list_machines, list_requests):
     assert AGENT not in list_requests(locked, node="pve1")
     (line,) = list_section(list_machines(locked, node="pve1"), "Not checked")
     assert line == (
-        'whether storage "media" is served by VM 100 (web): addresses are not requested while a VM '
-        "has a backup or snapshot lock"
+        'whether storage "media" is served by VM 100 (web): addresses are not requested while a '
+        "backup, snapshot or replication may freeze a VM"
     )
 
 

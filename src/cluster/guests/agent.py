@@ -14,14 +14,11 @@ from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
 from .config import fetch_machines_with_configs, parse_ip, parse_mac
+from .freezes import fetch_freeze_risks
 
 ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
 ADDRESS_SEARCH_TIMEOUT = 8.0
 NO_AGENT_ERROR = "guest agent is not running"
-# Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
-# receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
-# Replication and live clones freeze it too, and a backup can begin after the lock was read.
-FREEZING_LOCKS = ("backup", "snapshot")
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
@@ -47,21 +44,14 @@ def fetch_addresses(
 
     A VM that may be frozen is not asked, and gets an error that says so.
     """
-    endpoints = {}
-    skipped: AddressResponses = {}
-    for machine in sorted(machines, key=lambda machine: machine.type):  # containers respond at once
-        if may_be_frozen(machine):
-            skipped[machine.vm_id] = ProxmoxError(
-                f"a {machine.lock} can freeze the guest, so its addresses and disk usage are not "
-                "requested while it is locked"
-            )
-        else:
-            endpoints[machine.vm_id] = build_addresses_endpoint(machine, timeout, throttle)
-    return reader.fetch_many(endpoints) | skipped
-
-
-def may_be_frozen(machine: Machine) -> bool:
-    return machine.type == "qemu" and machine.lock in FREEZING_LOCKS
+    guests = sorted(machines, key=lambda machine: machine.type)  # containers respond at once
+    skipped = fetch_freeze_risks(reader, guests)
+    endpoints = {
+        machine.vm_id: build_addresses_endpoint(machine, timeout, throttle)
+        for machine in guests
+        if machine.vm_id not in skipped
+    }
+    return {**reader.fetch_many(endpoints), **skipped}
 
 
 def build_addresses_endpoint(

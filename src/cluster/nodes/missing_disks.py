@@ -18,9 +18,10 @@ from typing import NamedTuple
 
 from ...models import Machine, Storage
 from ...text.formatting import group_by
+from ...transport.endpoints import REPLICATION_JOBS
 from ...transport.reader import ClusterReader
 from ..backups.included_volumes import fetch_listed_storages
-from ..backups.replication import REPLICATION_JOBS, fetch_nodes_with_replica
+from ..backups.replication import fetch_nodes_with_replica
 from ..guests.config import Volume, fetch_machines_with_configs
 from ..guests.config_search import (
     MAX_CONFIG_LOOKUPS,

@@ -7,9 +7,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from ...models import Machine
+from ...transport.endpoints import ReplicationJob
 from ...transport.reader import ClusterReader
 from ..backups.replication import (
-    ReplicationJob,
     fetch_enabled_jobs,
     fetch_job_statuses,
     fetch_jobs,

@@ -26,14 +26,17 @@ from ...transport.gaps import NO_RESPONSE, TIMEOUT_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
 from ...transport.values import parse_bool, parse_list
-from ..guests.agent import AddressResponses, fetch_machines_with_address, may_be_frozen
+from ..guests.agent import AddressResponses, fetch_machines_with_address
 from ..guests.bind_mounts import fetch_needed_storages
 from ..guests.config import DeviceKind, fetch_config, fetch_configs, parse_ip
+from ..guests.freezes import MayBeFrozenError
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
 NO_ADDRESS = "guest IP addresses are unknown"
-MAY_BE_FROZEN = "addresses are not requested while a VM has a backup or snapshot lock"
+MAY_BE_FROZEN = (
+    "addresses are not requested while a backup, snapshot or replication may freeze a VM"
+)
 
 
 class ServedStorage(NamedTuple):
@@ -153,7 +156,7 @@ def _record_unknown_addresses(
         response = responses.get(guest.vm_id)
         if _is_late(response):
             reasons[guest.vm_id] = NO_RESPONSE
-        elif may_be_frozen(guest):
+        elif isinstance(response, MayBeFrozenError):
             reasons[guest.vm_id] = MAY_BE_FROZEN
         elif reports_missing_agents and not probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS

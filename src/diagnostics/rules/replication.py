@@ -3,8 +3,6 @@
 from collections.abc import Iterator
 
 from ...cluster.backups.replication import (
-    REPLICATION_JOBS,
-    ReplicationJob,
     fetch_enabled_jobs,
     fetch_job_statuses,
     has_retries_left,
@@ -18,6 +16,7 @@ from ...text.formatting import format_duration, group_by, inflect, join_present,
 from ...text.names import format_names_or_ids
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
+from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from ..explanations.replication import explain_last_sync

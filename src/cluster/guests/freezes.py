@@ -1,0 +1,78 @@
+"""Which VMs Proxmox may be freezing, so that their guest agents must not be asked.
+
+Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
+receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
+
+A backup or a snapshot locks the VM, but replication does not. A freeze is still missed if it is
+that of a live clone, or if a backup, a snapshot or "Schedule now" begins after the check.
+"""
+
+from collections.abc import Collection
+
+from ...models import Machine, ProxmoxError
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
+from ...transport.errors import is_unsupported
+from ...transport.quorum import fetch_quorum
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_bool, parse_int, parse_rows
+
+FREEZING_LOCKS = ("backup", "snapshot")
+SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can respond late
+# The health checks cache this path for minutes. The parser gives this endpoint a key of its own.
+LIVE_REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
+    "nodes/{node}/replication", NO_GAP, DETAIL_TIMEOUT, parse=parse_rows
+)
+NOT_REQUESTED = "so its addresses and disk usage are not requested"
+SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT_REQUESTED} now"
+SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
+
+
+class MayBeFrozenError(ProxmoxError):
+    """A VM's guest agent was not asked, because Proxmox may be freezing the guest."""
+
+
+def fetch_freeze_risks(
+    reader: ClusterReader, machines: Collection[Machine]
+) -> dict[int, MayBeFrozenError]:
+    """Return the reason for each VM whose agent must not be asked now, by vm_id."""
+    vms = [machine for machine in machines if machine.type == "qemu"]
+    reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in FREEZING_LOCKS])
+    for vm in vms:
+        if vm.lock in FREEZING_LOCKS:
+            reasons[vm.vm_id] = (
+                f"a {vm.lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
+            )
+    return {vm_id: MayBeFrozenError(reason) for vm_id, reason in reasons.items()}
+
+
+def _fetch_replication_risks(reader: ClusterReader, vms: list[Machine]) -> dict[int, str]:
+    jobs = reader.fetch(REPLICATION_JOBS) if vms else []
+    if isinstance(jobs, ProxmoxError):
+        return {} if is_unsupported(jobs) else {vm.vm_id: SYNC_IS_UNKNOWN for vm in vms}
+    vm_ids = {parse_int(job.get("guest")) for job in _select_enabled(parse_rows(jobs))}
+    replicated = [vm for vm in vms if vm.vm_id in vm_ids]
+    # Without quorum, a request for the status would occupy a worker for 10 s, and then fail.
+    if not replicated or fetch_quorum(reader)[1] is False:
+        return {vm.vm_id: SYNC_IS_UNKNOWN for vm in replicated}
+    nodes = sorted({vm.node for vm in replicated})
+    rows = [job for _, job in reader.fetch_node_rows(LIVE_REPLICATION_STATUS, nodes)]
+    known_ids = {parse_int(job.get("guest")) for job in rows}
+    near_ids = {
+        parse_int(job.get("guest")) for job in _select_enabled(rows) if _is_near(job, reader.now)
+    }
+    return {
+        vm.vm_id: SYNC_IS_NEAR if vm.vm_id in near_ids else SYNC_IS_UNKNOWN
+        for vm in replicated
+        if vm.vm_id in near_ids or vm.vm_id not in known_ids
+    }
+
+
+def _select_enabled(jobs: list[ReplicationJob]) -> list[ReplicationJob]:
+    return [job for job in jobs if not parse_bool(job.get("disable"))]
+
+
+def _is_near(job: ReplicationJob, now: float) -> bool:
+    """`next_sync` is 0 if no sync is planned, as while a failed job's target is offline."""
+    next_sync = parse_int(job.get("next_sync")) or 0
+    return bool(job.get("pid")) or 0 < next_sync <= now + SYNC_MARGIN
