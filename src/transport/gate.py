@@ -20,7 +20,9 @@ URLs of a client. A new request waits for the pending requests in its way, and i
 lost ones remain.
 
 1. One request per command, such as lvs or zpool list. A disk list that was sent first does not
-   count against other commands. A lost request counts until pvestatd has reported again.
+   count against other commands. A lost request counts until pvestatd has reported again. On a
+   node with an LVM storage, a scan of LVM also counts against the storage list, which would hang on
+   the same disk. That does not apply if the list gives up on LVM by itself (lvm_timeout.py).
 2. Two requests in all. A lost request counts until pvestatd is known to have measured the storages.
    That takes 5 minutes, because a restart of pvestatd looks like a recovery until then. If only
    the connection seems to have failed, a report is enough, unless two storage lists timed out.
@@ -85,11 +87,15 @@ from .gated_requests import (
     Evidence,
     GatedRequest,
     is_disk_list,
+    is_list_with_lvm,
+    is_lvm_scan,
     parse_commands,
 )
+from .lvm_timeout import probe_package_has_lvm_timeout
 from .pvestatd import MAX_ROUND_SECONDS, REPORT_INTERVAL, REPORT_LIFETIME, Pvestatd
 
 MAX_BUSY_WORKERS = 2
+USUAL_SCAN_SECONDS = 1.0
 PRECAUTION_SECONDS = REPORT_LIFETIME + MAX_ROUND_SECONDS + REPORT_INTERVAL
 
 
@@ -100,6 +106,7 @@ class Gate:
         self._submit = submit
         self._requests: dict[str, list[GatedRequest]] = defaultdict(list)  # by node, oldest first
         self._last_two: dict[str, deque[GatedRequest]] = defaultdict(lambda: deque(maxlen=2))
+        self._lvm_can_hang_list: dict[str, bool] = {}  # by node
         self._lock = Lock()
 
     def apply_evidence(self, path: str, pvestatd: Pvestatd) -> None:
@@ -119,6 +126,8 @@ class Gate:
             raise WithheldError(node, Obstacle.STALLED_PVESTATD)
         if Command.LVM_SCAN in parse_commands(path) and self.probe_lvm_blocked(node, pvestatd):
             raise WithheldError(node, Obstacle.BLOCKED_LVM)
+        if is_list_with_lvm(path):
+            self._lvm_can_hang_list[node] = pvestatd.probe_lvm_may_hang_list(node)
 
     def probe_lvm_blocked(self, node: str, pvestatd: Pvestatd) -> bool:
         """Whether a disk may be blocking LVM, although pvestatd carries on.
@@ -150,12 +159,12 @@ class Gate:
         """
         if not GATED_PATH.match(path):
             return get(path)
-        node = parse_node_from_path(path)
         if is_disk_list(path):
             self._rule_out_smartctl(path, get)
+        self._rule_out_hang_on_lvm(path, get)
         while True:
             with self._lock:
-                blockers = _find_blockers(path, self._update(node))
+                blockers = self._find_current_blockers(path)
                 pending = {blocker.path: blocker for blocker in blockers if not blocker.is_lost}
                 request = pending.get(path) if blockers else self._start(path, get)
             if request:
@@ -167,7 +176,7 @@ class Gate:
     def find_reason_for_wait(self, path: str) -> WithheldError | None:
         """Return why a request is still waiting for its turn, or None if it has been sent."""
         with self._lock:
-            blockers = _find_blockers(path, self._update(parse_node_from_path(path)))
+            blockers = self._find_current_blockers(path)
         is_sent = any(b.path == path and b.evidence is Evidence.NONE for b in blockers)
         return _build_error(path, blockers) if blockers and not is_sent else None
 
@@ -193,6 +202,29 @@ class Gate:
             with self._lock:
                 for request in lost:
                     request.commands.clear()
+
+    def _rule_out_hang_on_lvm(self, path: str, get: Callable[[str], Any]) -> None:
+        """Let a storage list pass an unanswered scan if the node's package has the LVM timeout."""
+        with self._lock:
+            scans = self._find_scans_in_way(path)
+        if scans:
+            wait([scan.response for scan in scans], USUAL_SCAN_SECONDS)
+        node = parse_node_from_path(path)
+        if not all(scan.is_answered for scan in scans) and probe_package_has_lvm_timeout(node, get):
+            self._lvm_can_hang_list[node] = False
+
+    def _find_current_blockers(self, path: str) -> list[GatedRequest]:
+        """Needs the lock."""
+        requests = self._update(parse_node_from_path(path))
+        return _find_blockers(path, requests) or self._find_scans_in_way(path)
+
+    def _find_scans_in_way(self, path: str) -> list[GatedRequest]:
+        """Return the pending and lost scans of LVM that hold up a storage list. Needs the lock."""
+        node = parse_node_from_path(path)
+        if not (is_list_with_lvm(path) and self._lvm_can_hang_list.get(node)):
+            return []
+        scans = [request for request in self._update(node) if is_lvm_scan(request.path)]
+        return [scan for scan in scans if scan.evidence is Evidence.NONE]
 
     def _start(self, path: str, get: Callable[[str], Any]) -> GatedRequest:
         sent = time.monotonic()

@@ -11,7 +11,8 @@ from typing import Any
 
 from ..models import ProxmoxError
 from .errors import is_dropped
-from .pvestatd import LVM_TYPES, MAX_ROUND_SECONDS
+from .pvestatd import LVM_TYPES, MAX_ROUND_SECONDS, STORAGE_LIST_PATH
+from .storage_config import GUEST_CONTENT_TYPES, is_touched_by
 from .values import parse_bool, parse_rows
 
 
@@ -147,6 +148,15 @@ def parse_commands(path: str) -> set[Command]:
 
 def is_disk_list(path: str) -> bool:
     return path.endswith("/disks/list")
+
+
+def is_lvm_scan(path: str) -> bool:
+    return path.endswith(("/disks/lvm", "/disks/lvmthin"))
+
+
+def is_list_with_lvm(path: str) -> bool:
+    """Whether a request is a storage list that would touch a node's LVM storages."""
+    return bool(STORAGE_LIST_PATH.match(path)) and is_touched_by(path, GUEST_CONTENT_TYPES)
 
 
 def is_from_worker(error: BaseException) -> bool:

@@ -26,6 +26,7 @@ from typing import Protocol, TypeVar
 from ..text.times import MINUTE
 from .endpoint import PROBE_TIMEOUT, Cost, Endpoint
 from .endpoints import NODE_STATUS, NODES, ResourceRow
+from .lvm_timeout import RELEASE_THAT_GOT_LVM_TIMEOUT
 from .storage_config import (
     CLUSTER_STORAGE,
     DEFAULT_STORAGE,
@@ -48,7 +49,6 @@ UNCHECKED_MOUNT_TYPES = (*DIRECTORY_TYPES, "cephfs")
 STORAGE_LIST_PATH = re.compile(r"nodes/[^/]+/storage(\?|$)")
 PATHS_THAT_SCAN_LVM = ("/disks/list", "/disks/lvm", "/disks/lvmthin")
 LVM_TYPES = ("lvm", "lvmthin")
-FIRST_RELEASE_WITH_LVM_TIMEOUT = (9, 2)  # it came with a late update, pve-storage 9.1.20
 # Less than a call waits for the thin pools. It includes up to 1 s in the scheduler.
 QUICK_LIST_SECONDS = 4.0
 
@@ -122,14 +122,29 @@ class Pvestatd:
     def probe_lvm_unavailable(self, node: str) -> bool:
         """Whether pvestatd keeps reporting a node, but all its LVM storages are unavailable."""
         rows = self._fetch_storage_rows(node)
-        has_lvm = any(row.get("plugintype") in LVM_TYPES for row in rows)
-        return has_lvm and not (self.probe_scans_lvm(node) or lacks_storage_report(rows))
+        return self.probe_has_lvm(node) and not (
+            self.probe_scans_lvm(node) or lacks_storage_report(rows)
+        )
+
+    def probe_has_lvm(self, node: str) -> bool:
+        return any(row.get("plugintype") in LVM_TYPES for row in self._fetch_storage_rows(node))
 
     def probe_lacks_lvm_timeout(self, node: str) -> bool:
         """Whether a node is known to be too old for its status commands to give up on LVM."""
+        release = self._fetch_release(node)
+        return release is not None and release < RELEASE_THAT_GOT_LVM_TIMEOUT
+
+    def probe_lvm_may_hang_list(self, node: str) -> bool:
+        """Whether a node has an LVM storage, and its release does not rule out a hanging list."""
+        if not self.probe_has_lvm(node):
+            return False
+        release = self._fetch_release(node)
+        return release is None or release <= RELEASE_THAT_GOT_LVM_TIMEOUT
+
+    def _fetch_release(self, node: str) -> tuple[int, int] | None:
         status = self._peek(NODE_STATUS, node) or {}
         match = re.match(r"pve-manager/(\d+)\.(\d+)", str(status.get("pveversion")))
-        return match is not None and (int(match[1]), int(match[2])) < FIRST_RELEASE_WITH_LVM_TIMEOUT
+        return (int(match[1]), int(match[2])) if match else None
 
     def probe_lists_storages(self, node: str, usual_duration: float) -> bool:
         """Send a storage list that runs LVM, wait briefly, and return whether it is answered."""
@@ -161,7 +176,7 @@ class Pvestatd:
         return False  # zpool normally answers even for a suspended pool, and names the cause
 
     def _probe_may_hang_on_lvm(self, node: str) -> bool:
-        if not any(row.get("plugintype") in LVM_TYPES for row in self._fetch_storage_rows(node)):
+        if not self.probe_has_lvm(node):
             return False
         # Waiting longer for the report's age would use up the time for the query of thin pools.
         if not self._probe_expired(node) and self._peek(NODE_STATUS, node) is None:

@@ -423,8 +423,8 @@ def test_a_recent_or_renewed_list_has_no_age(age_client, seconds):
 
 
 def test_the_age_of_a_timeout_is_not_given_for_the_list_that_stands_in(monkeypatch):
-    worn = set_disk_list(build_ssd_row("/dev/sda", "SSD1", wearout=5))
-    cluster = ChangingCluster(healthy_recording(worn))
+    failing = set_disk_list(build_ssd_row("/dev/sda", "SSD1") | {"health": "FAILED!"})
+    cluster = ChangingCluster(healthy_recording(failing))
     cluster.start(monkeypatch)
     client = new_client()
     client.get_all_storage()
@@ -435,3 +435,15 @@ def test_the_age_of_a_timeout_is_not_given_for_the_list_that_stands_in(monkeypat
     assert result.disks
     assert "figures shown are old" in " ".join(result.notes)
     assert "min old" not in " ".join(result.notes)
+
+
+def test_a_worn_disk_keeps_its_warning_without_waking_the_disks_again(monkeypatch):
+    worn = set_disk_list(build_ssd_row("/dev/sda", "SSD1", wearout=5))
+    cluster = ChangingCluster(healthy_recording(worn))
+    cluster.start(monkeypatch)
+    client = new_client()
+    for _ in range(3):
+        assert "95% of its rated life" in " ".join(client.get_overview().attention)
+        client.get_all_machines(name="100")
+        cluster.clock.sleep(900)
+    assert len(cluster.requests_to("/nodes/pve1/disks/list")) == 1

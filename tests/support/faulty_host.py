@@ -5,8 +5,9 @@ from copy import deepcopy
 
 from tests.support.changing_cluster import new_client
 from tests.support.dead_mount import LISTS_WITH_BACKUPS, REPORT_LIFETIME, TIMEOUT, DeadMountHost
-from tests.support.overrides import set_response, set_storage
+from tests.support.overrides import set_response, set_row, set_storage
 
+PACKAGES = "/nodes/pve/apt/versions"
 SILENCE = {"status": 200, "hangs": True}
 PATHS_BY_COMMAND = {
     "mount": LISTS_WITH_BACKUPS,
@@ -29,11 +30,14 @@ class FaultyHost(DeadMountHost):
     """
 
     def __init__(self, *overrides, has_lvm=True, has_lvm_timeout=False):
+        version = "9.1.20" if has_lvm_timeout else "9.1.7"
+        storage_package = {"OldVersion": version, "Version": version}
         super().__init__(
             set_response("/nodes/pve/disks/list", DISKS),
             set_response("/nodes/pve/disks/list?skipsmart=1", DISKS),
             set_response("/nodes/pve/disks/zfs", POOLS),
             set_storage("local-lvm", type="lvmthin" if has_lvm else "zfspool"),
+            set_row(PACKAGES, "Package", "libpve-storage-perl", **storage_package),
             *overrides,
         )
         self.has_lvm = has_lvm

@@ -200,7 +200,7 @@ def test_list_storage_waits_for_the_slow_list_of_the_overview(start_host):
     assert len(host.requests_to(STORAGES)) == 1
 
 
-def test_a_disk_that_blocks_lvm_leaves_a_worker_for_logins(start_host):
+def test_a_disk_that_blocks_lvm_costs_one_worker(start_host):
     host = start_host(NO_DIRECTORY)
     client = new_client()
     host.fail("/storage($|[?])|/disks/l")
@@ -209,7 +209,7 @@ def test_a_disk_that_blocks_lvm_leaves_a_worker_for_logins(start_host):
         host.clock.sleep(100)
     for call in CALLS:
         call(new_client())
-    assert host.hung == ["/nodes/pve/disks/lvmthin", STORAGES]
+    assert host.hung == ["/nodes/pve/disks/lvmthin"]
 
     host.recover()
     host.clock.sleep(10)

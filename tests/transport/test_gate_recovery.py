@@ -201,7 +201,7 @@ def test_a_hang_of_zpool_that_begins_during_a_call_costs_two_workers(start_host,
 
 
 def test_a_silent_link_and_restarts_of_pvestatd_allow_no_third_list(start_host):
-    host, client = start_host()
+    host, client = start_host(has_lvm=False)
     host.hang("mount", SILENCE)
     host.lose("/disks/lvm", SILENCE)
     for _ in range(4):

@@ -114,9 +114,12 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     cache_ttl=Ttl.DISKS,
     max_age=Ttl.RECENT_DISK_LIST,
     cost=Cost.WAKES_DISKS,
-    shows_problem=lambda rows: any(is_failing(parse_disk("", row)) for row in parse_rows(rows)),
+    shows_problem=lambda rows: any(
+        parse_disk("", row).health not in HEALTHY_SMART_STATES for row in parse_rows(rows)
+    ),
+    # Wear and bad sectors do not go away, so they are no reason to wake the disks again.
     shows_lasting_problem=lambda rows: any(
-        parse_disk("", row).smart_problems for row in parse_rows(rows)
+        needs_attention(parse_disk("", row)) for row in parse_rows(rows)
     ),
     follow_up=start_smart_queries,
 )
@@ -177,8 +180,9 @@ def _parse_disk_attribute(value: str | None) -> str | None:
     return None if value == "unknown" else parse_text(value)
 
 
-def is_failing(disk: Disk) -> bool:
-    return disk.health not in HEALTHY_SMART_STATES or (disk.worn or 0) >= WORN_OUT_RATIO
+def needs_attention(disk: Disk) -> bool:
+    is_worn_out = (disk.worn or 0) >= WORN_OUT_RATIO
+    return disk.health not in HEALTHY_SMART_STATES or is_worn_out or bool(disk.smart_problems)
 
 
 def predicts_own_failure(disk: Disk, smart: SmartData | None) -> bool:

@@ -30,6 +30,7 @@ from ...cluster.storage.storages import (
     StorageEndpoint,
     fetch_node_storages,
 )
+from ...cluster.storage.thin_pools import THIN_POOLS
 from ...cluster.storage.unlisted_disks import get_cached_disk_lists
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine, Node, ProxmoxError
@@ -39,7 +40,7 @@ from ...text.times import TimeFormatter
 from ...transport.endpoint import Endpoint
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import parse_pool_from_path
+from ...transport.storage_config import CLUSTER_STORAGE, parse_pool_from_path
 
 MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
 NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
@@ -139,11 +140,24 @@ class RuleContext:
 
     def prefetch(self, rules: Iterable["Rule"]) -> None:
         """Start the requests that the rules need."""
-        endpoints = (
+        endpoints = [
             self.storage_endpoint if endpoint is NODE_STORAGE else endpoint
             for endpoint in collect_endpoints(rules)
-        )
+        ]
+        if THIN_POOLS in endpoints:
+            endpoints = [endpoint for endpoint in endpoints if endpoint is not THIN_POOLS]
+            self.reader.prefetch(THIN_POOLS, nodes=self.fetch_nodes_to_scan())
         self.reader.prefetch(*endpoints, nodes=self.online)
+
+    def fetch_nodes_to_scan(self) -> list[str]:
+        """Return the nodes whose thin pools are read.
+
+        A scan of LVM can wake disks. On a node with an LVM storage, pvestatd scans it anyway.
+        """
+        reader = self.reader
+        if self.may_wake_disks or reader.fetch_error(CLUSTER_STORAGE):
+            return self.online
+        return [node for node in self.online if reader.pvestatd.probe_has_lvm(node)]
 
     def fetch_history(self) -> TaskHistory:
         return self._fetch_snapshot()[1]

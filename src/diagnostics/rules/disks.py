@@ -23,7 +23,7 @@ from ...cluster.disks.disks import (
     get_smart_data,
     has_disk,
     is_certain_member,
-    is_failing,
+    needs_attention,
     parse_disk,
     predicts_own_failure,
     probe_all_pool_disks_known,
@@ -105,7 +105,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     for node, row in rows:
         _record_unread_smart_attributes(reader, node, row)
         disk = parse_disk(node, row)
-        if is_failing(disk) or disk.smart_problems:
+        if needs_attention(disk):
             # Multipath lists a disk twice, with the same serial number.
             failing.setdefault(disk.serial or (node, disk.device), (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)

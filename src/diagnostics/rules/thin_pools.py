@@ -19,7 +19,7 @@ from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 def check_thin_pools(context: RuleContext) -> Iterator[Finding]:
     """Report what the usage of a pool's storages does not show."""
     reader = context.reader
-    for pool in fetch_thin_pools(reader, context.online):
+    for pool in fetch_thin_pools(reader, context.fetch_nodes_to_scan()):
         if pool.has_problem:
             storages = fetch_storages_on_thin_pool(reader, pool)
             yield Finding(

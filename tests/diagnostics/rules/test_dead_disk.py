@@ -88,8 +88,11 @@ def test_a_disk_is_a_candidate_on_a_node_with_lvm(monkeypatch, state, storage_ty
 
     hanging = delay_response(THIN_POOLS, 60)  # the recorded response is from before the fault
     text = replay_state(monkeypatch, f"dead-disk/{state}", 0, change_types, hanging).text
-    assert 'network storage "nas"' in text
-    assert ('"nas"; a disk that blocks LVM.' in text) is (storage_type == "lvmthin")
+    if (state, storage_type) == ("early", "lvmthin"):  # the storage list is not sent
+        assert "WARNING: Disk queries timed out on pve, so a disk or pool may be hanging" in text
+    else:
+        assert 'network storage "nas"' in text
+        assert ('"nas"; a disk that blocks LVM.' in text) is (storage_type == "lvmthin")
 
 
 def test_lvm_is_no_candidate_if_its_storage_has_just_been_read(start_host):
@@ -229,3 +232,36 @@ def test_pending_sectors_stay_known_while_the_disk_list_is_withheld(start_host):
     host.recover()
     host.before[smart]["data"]["attributes"] = []
     assert "pending sectors" not in " ".join(client.get_overview().attention)
+
+
+@pytest.mark.parametrize("call", CALLS)
+def test_a_dead_disk_costs_a_new_server_one_worker_and_is_reported(start_host, call):
+    host, client = start_host()
+    host.hang("lvs")
+    result = call(client)
+    assert host.hung == [THIN_POOLS]
+    assert "may be hanging" in " ".join(getattr(result, "attention", result.notes))
+
+
+def test_a_storage_list_follows_a_slow_scan(start_host):
+    host, client = start_host(delay_response(THIN_POOLS, 4))
+    assert client.get_overview().attention == new_client().get_overview().attention
+    scan, storage_list = (host.requests_to(path)[0] for path in (THIN_POOLS, "/nodes/pve/storage"))
+    assert scan.answered <= storage_list.sent
+
+
+def test_a_release_with_the_lvm_timeout_needs_no_package_list(start_host):
+    def upgrade(recorded):
+        recorded["before"]["/nodes/pve/status"]["data"]["pveversion"] = "pve-manager/9.3.1/9d436f37"
+
+    no_packages = set_response("/nodes/pve/apt/versions", [])
+    host, client = start_host(upgrade, no_packages, has_lvm_timeout=True)
+    host.hang("lvs")
+    assert "A disk may be blocking LVM" in " ".join(client.get_all_storage().notes)
+
+
+@pytest.mark.parametrize("has_lvm", [True, False])
+def test_a_plain_list_scans_lvm_only_on_a_node_with_an_lvm_storage(start_host, has_lvm):
+    host, client = start_host(has_lvm=has_lvm)
+    client.get_all_machines()
+    assert has_scanned_lvm(host) is has_lvm
