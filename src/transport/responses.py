@@ -102,4 +102,5 @@ def _is_certainly_from_proxmox(response: Response) -> bool:
 
 def _has_own_reason(response: Response) -> bool:
     """pveproxy puts its message in the reason phrase, where a proxy has the standard one."""
-    return response.reason.lower() not in ("", HTTPStatus(response.status_code).phrase.lower())
+    phrase = HTTPStatus(response.status_code).phrase
+    return response.reason not in ("", phrase, phrase.capitalize())

@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 
 from tests.support.process import ROOT, Server
-from tests.tools.large_cluster import KEEP_ALIVE_TIMEOUT, serve_in_subprocess
+from tests.tools.large_cluster import BACKUP_STATES, KEEP_ALIVE_TIMEOUT, serve_in_subprocess
 from tests.tools.soak import run_soak
 
 LATENCY = 0.02
@@ -40,6 +40,7 @@ CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machi
 )
 # These take seconds. Only the 24 h period includes a peak.
 SLOW_CALL_ROUNDS = 9
+GROWTH_ROUNDS = 3
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
     (16, 400, "list_infrastructure", {"since": "12h"}),
@@ -203,10 +204,37 @@ def measure_forgotten_machines(checkouts: list[Path]) -> None:
         print_row(f"first overview, {nodes} nodes, 100 of 400 without tasks", times)
 
 
+def measure_first_cpu_time(checkout: Path, environ: dict[str, str], tool: str) -> float:
+    with start_server(checkout, environ) as server:
+        server.request("tools/list")
+        return measure_call(server, tool)["CPU time"]
+
+
+def measure_growth(checkouts: list[Path]) -> None:
+    """Print the CPU time of a first call at a usual size, and at ten times that size."""
+    cases = [
+        (f"overview, {size:,} machines, backups: {state}", (16, size), {"backups": state})
+        for size in (400, 4_000)
+        for state in BACKUP_STATES
+    ]
+    cases += [(f"list_storage, {n} storages", (1, 25), {"storages": n}) for n in (10, 100)]
+    for label, size, options in cases:
+        tool = "list_storage" if "storages" in options else "list_infrastructure"
+        with serve_in_subprocess(*size, LATENCY, **options) as environ:
+            times = [
+                [measure_first_cpu_time(checkout, environ, tool) for checkout in checkouts]
+                for _ in range(GROWTH_ROUNDS + 1)
+            ][1:]  # the first round fills the fake cluster's caches
+        print_row(f"CPU: {label}", times)
+
+
 def measure_slow_calls(checkouts: list[Path]) -> None:
     """Print the duration and peak server memory of tool calls on a cluster with RRD data."""
     for nodes, machines, tool, arguments in SLOW_CALL_CASES:
-        with serve_in_subprocess(nodes, machines, LATENCY, True) as environ, ExitStack() as stack:
+        with (
+            serve_in_subprocess(nodes, machines, LATENCY, with_rrd=True) as environ,
+            ExitStack() as stack,
+        ):
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
             runs = [partial(call_tool, server, tool, **arguments) for server in servers]
             times = measure_times(runs, SLOW_CALL_ROUNDS)
@@ -233,11 +261,15 @@ def main() -> None:
     mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
     mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
     parser.add_argument("--headline", action="store_true", help="measure only the headline figures")
+    parser.add_argument("--growth", action="store_true", help="measure only how the cost grows")
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
 
     checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
+    if options.growth:
+        measure_growth(checkouts)
+        return
     measure_headline_times(checkouts)
     if options.headline:
         return
@@ -249,3 +281,4 @@ def main() -> None:
     measure_storage_times(checkouts)
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)
+    measure_growth(checkouts)

@@ -40,7 +40,9 @@ TASK_TYPES = (
     "aptupdate",
 )
 NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
+BACKUP_STATES = ("all machines", "listed IDs", "stop mode", "failed")
 NOW = int(time.time())
+LAST_BACKUP = NOW - TASK_INTERVAL  # the newest task of each node
 NORMAL_USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
 NORMAL_USAGE |= {"maxdisk": 94 << 30}
 CPU_PEAK_NODE = "pve01"
@@ -54,7 +56,7 @@ AGENT_RESULTS = {
 
 @cache
 def build_task_list_json(
-    node: str, type_filter: str | None, limit: int, vm_ids: tuple[int, ...]
+    node: str, type_filter: str | None, limit: int, vm_ids: tuple[int, ...], backups: str
 ) -> str:
     """Return the latest tasks of a node, newest first."""
     rows = []
@@ -64,21 +66,57 @@ def build_task_list_json(
         vm_id = "" if task_type in NODE_TASK_TYPES or not vm_ids else vm_ids[number % len(vm_ids)]
         upid = f"UPID:{node}:{number:08X}:{number:08X}:{started:08X}:{task_type}:{vm_id}:root@pam:"
         row = {"upid": upid, "node": node, "type": task_type, "id": str(vm_id), "user": "root@pam"}
-        rows.append(row | {"starttime": started, "endtime": started + 60, "status": "OK"})
+        status = "job errors" if (backups, started) == ("failed", LAST_BACKUP) else "OK"
+        rows.append(row | {"starttime": started, "endtime": started + 60, "status": status})
     return json.dumps([row for row in rows if type_filter in (None, row["type"])][:limit])
 
 
 @cache
-def build_backup_log_json(upid: str, vm_ids: tuple[int, ...]) -> str:
-    """Return the log of a successful backup of these machines."""
+def build_backup_log_json(upid: str, vm_ids: tuple[int, ...], backups: str) -> str:
+    """Return the log of a backup of these machines."""
     started = int(upid.split(":")[4], 16)
     timestamp = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(started))
+    has_failed = (backups, started) == ("failed", LAST_BACKUP)
     lines = ["INFO: starting new backup job: vzdump --all 1 --storage nas"]
     for vm_id in vm_ids:
         lines.append(f"INFO: Starting Backup of VM {vm_id} (qemu)")
         lines.append(f"INFO: Backup started at {timestamp}")
-        lines.append(f"INFO: Backup finished at {timestamp}")
-    return json.dumps([{"t": line} for line in [*lines, "TASK OK"]])
+        if backups == "stop mode":
+            lines.append("INFO: stopping virtual guest")
+        if has_failed:
+            lines.append(f"ERROR: Backup of VM {vm_id} failed - got timeout")
+            lines.append(f"INFO: Failed at {timestamp}")
+        else:
+            lines.append(f"INFO: Backup finished at {timestamp}")
+    lines.append("TASK ERROR: job errors" if has_failed else "TASK OK")
+    return json.dumps([{"t": line} for line in lines])
+
+
+def build_backup_responses(backups: str, machines: int) -> dict[str, Any]:
+    """Return the responses, by path, for a job that backs up every machine."""
+    job = {"id": "nightly", "enabled": 1, "schedule": "00:00", "storage": "nas"}
+    if backups == "listed IDs":
+        job["vmid"] = ",".join(map(str, range(100, 100 + machines)))
+    else:
+        job["all"] = 1
+    return {"/cluster/backup": [job | {"mode": "stop" if backups == "stop mode" else "snapshot"}]}
+
+
+def build_storage_responses(count: int) -> dict[str, Any]:
+    """Return the responses, by path, for growing storages on one ZFS pool of pve01."""
+    free = 900 << 30
+    responses: dict[str, Any] = {"/storage": [], "/nodes/pve01/storage": []}
+    for number in range(count):
+        name, used = f"zfs{number}", (100 + 3 * number) << 30
+        row = {"storage": name, "type": "zfspool", "content": "images"}
+        responses["/storage"].append(row | {"pool": f"tank/{name}"})
+        figures = {"active": 1, "enabled": 1, "used": used, "total": used + free, "avail": free}
+        responses["/nodes/pve01/storage"].append(row | figures)
+        responses[f"/nodes/pve01/storage/{name}/rrddata"] = [
+            {"time": NOW - age, "used": used - (age << 30) // DAY * 5, "total": used + free}
+            for age in range(7 * DAY, 0, -3 * HOUR)
+        ]
+    return responses
 
 
 @cache
@@ -96,12 +134,20 @@ def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation
 
 
 def build_cluster(
-    nodes: int, machines: int, latency: float, with_rrd: bool = False, forgotten: int = 0
+    nodes: int,
+    machines: int,
+    latency: float,
+    with_rrd: bool = False,
+    forgotten: int = 0,
+    backups: str = "",
+    storages: int = 0,
 ) -> Cluster:
     """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
     `with_rrd` adds full-size RRD data. All machines are then running, to match that data.
     `forgotten` is the number of stopped machines that have no task.
+    `backups` adds a backup job in one of the BACKUP_STATES.
+    `storages` is the number of growing storages on the first node.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -128,24 +174,29 @@ def build_cluster(
         for n, name in enumerate(pve.nodes)
     }
 
+    responses = build_backup_responses(backups, machines) if backups else {}
+    responses |= build_storage_responses(storages) if storages else {}
+
     async def respond(request: web.Request, *options: Any) -> web.Response:
         """Respond without the corrections of `Cluster`, which would slow the benchmark down."""
         path = request.path.removeprefix("/api2/json")
         _, top, *rest = path.split("/")
-        if path == "/cluster/tasks":
+        if path in responses:
+            data = json.dumps(responses[path])
+        elif path == "/cluster/tasks":
             task_lists = [
-                build_task_list_json(node, None, RECENT_TASKS_PER_NODE, vm_ids).strip("[]")
+                build_task_list_json(node, None, RECENT_TASKS_PER_NODE, vm_ids, backups).strip("[]")
                 for node, vm_ids in vm_ids_by_node.items()
             ]
             data = f"[{', '.join(task_lists)}]"
         elif top == "nodes" and rest[1:] == ["tasks"]:
             node, limit = rest[0], int(request.query.get("limit", 50))
             type_filter = request.query.get("typefilter")
-            data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node])
+            data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node], backups)
         elif top == "nodes" and rest[1:] == ["status"]:
             data = json.dumps(build_node_status(cluster.node_usage(rest[0])))
         elif top == "nodes" and rest[-1:] == ["log"]:
-            data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]])
+            data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]], backups)
         elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
             timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
             body = build_rrd_body(len(rest) > 2, rest[0] == CPU_PEAK_NODE, timeframe, consolidation)
@@ -165,13 +216,14 @@ def build_cluster(
 
 @contextmanager
 def serve_in_subprocess(
-    nodes: int, machines: int, latency: float, with_rrd: bool = False, forgotten: int = 0
+    nodes: int, machines: int, latency: float, **options: Any
 ) -> Iterator[dict[str, str]]:
     """Serve a large cluster, and yield the PROXMOX_* variables for connecting to it.
 
-    A separate process keeps the cluster from competing with the benchmark for the GIL.
+    A separate process keeps the cluster from competing with the benchmark for the GIL. The
+    `options` are those of `build_cluster`.
     """
-    options = [nodes, machines, latency, with_rrd, forgotten]
+    options |= {"nodes": nodes, "machines": machines, "latency": latency}
     command = [sys.executable, "-m", __name__, json.dumps(options)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.PIPE) as process:
         assert process.stdout
@@ -181,8 +233,8 @@ def serve_in_subprocess(
             process.terminate()
 
 
-async def main(*options: Any) -> None:
-    cluster = build_cluster(*options)
+async def main(**options: Any) -> None:
+    cluster = build_cluster(**options)
     async with serve_cluster(cluster) as environ:
         cluster.pve.runner.server._kwargs["keepalive_timeout"] = KEEP_ALIVE_TIMEOUT
         print(json.dumps(environ), flush=True)
@@ -190,4 +242,4 @@ async def main(*options: Any) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*json.loads(sys.argv[1])))
+    asyncio.run(main(**json.loads(sys.argv[1])))

@@ -41,8 +41,10 @@ async def send_bomb(_):
 async def send_endlessly(request):
     response = web.StreamResponse()
     await response.prepare(request)
-    while True:
+    while request.transport and not request.transport.is_closing():
         await response.write(MEBIBYTE)
+        await asyncio.sleep(0)
+    return response
 
 
 @pytest.mark.parametrize("handler", [send_bomb, send_endlessly])
@@ -113,3 +115,16 @@ def test_an_error_is_attributed_to_its_sender(call, cluster, response, reason):
     lines = call("list_machines").text.splitlines()
     (gap,) = (line for line in lines if "live machine status" in line)
     assert reason in gap
+
+
+def test_the_log_of_a_user_with_a_number_sign_is_read(call, cluster):
+    cluster.pve.add_vm(100, "web")
+    user = "guest_example.com#EXT#@entra"
+    now = int(ProxmoxClient().api.now)
+    add_fakepve_task(
+        cluster, "pve1", "qmstart:100", now, user, "start failed: QEMU exited with code 1"
+    )
+    reason = "kvm: cannot set up guest memory 'pc.ram': Cannot allocate memory"
+    log = [{"t": reason}, {"t": "TASK ERROR: start failed: QEMU exited with code 1"}]
+    cluster.rows[f"/nodes/pve1/tasks/{cluster.pve.tasklog[-1]['upid']}/log"] = log
+    assert reason in call("list_infrastructure").text

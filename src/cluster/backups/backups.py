@@ -3,6 +3,7 @@
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import TypedDict
 from urllib.parse import quote as escape
 
@@ -283,8 +284,9 @@ def job_lists_machine(job: BackupJobRow, machine: Machine) -> bool:
     return not job.get("pool") and machine.vm_id in _parse_vm_ids(job.get("vmid"))
 
 
-def _parse_vm_ids(text: object) -> set[int]:
-    return set(map(int, re.findall(r"\d+", str(text or ""))))
+@lru_cache(maxsize=1024)  # each job is compared with each machine
+def _parse_vm_ids(text: str | int | None) -> frozenset[int]:
+    return frozenset(map(int, re.findall(r"\d+", str(text or ""))))
 
 
 def get_backup_results(

@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterable
 from itertools import dropwhile, takewhile
 
-from ...text.sanitize import CAUSE_PHRASE, sanitize
+from ...text.sanitize import CAUSE_PHRASE, sanitize, shorten
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
 from .log_details import has_private_option
-from .task import MAX_STATUS_CHARS, is_success, parse_log_lines
+from .task import MAX_LINE_CHARS, MAX_STATUS_CHARS, is_success, parse_log_lines
 
 # Messages that report a failure without its cause. The cause is earlier in the log.
 GENERIC_ERROR = re.compile(
@@ -60,13 +60,19 @@ CPU_FEATURE_ERROR = "Host doesn't support requested features"
 NOTIFICATION_ERROR = "could not notify via target"
 MAX_QUOTED_LINES = 3
 # The parts of a message that differ between two occurrences of the same error.
-UNIQUE_ID = (
+UNIQUE_ID = re.compile(
     r"(?<![a-z\d])(0x|[\da-f]{4}/)?[\da-f]{8,}(-[\da-f]+)*(?![a-z\d])"  # hash, chunk path or UUID
     r"|\d{4}[-_]\d\d[-_]\d\d[-T ][\d_:.]+"  # a time, as in the name of a backup
     r"|lxc \d{14}\.\d+"  # a time in LXC's log
     r"|(tmp|pid |new[ug]idmap |/dev/(rbd|loop|dm-))\d+"
-    r"|\[IP: [^]]+\]"  # apt names the mirror that it reached
+    r"|\[IP: [^]]+\]",  # apt names the mirror that it reached
+    re.IGNORECASE,
 )
+# A null character stands for the machine's ID, so that one pattern serves all machines.
+ID_MARK = "\0"
+WHOLE_ID = rf"(?<![\da-fA-F{ID_MARK}]){ID_MARK}(?![\da-fA-F{ID_MARK}])"  # not in a number or a hash
+# rsync puts a path in double quotes.
+NAME_WITH_ID = re.compile(f"'[^']*{WHOLE_ID}[^']*'|{WHOLE_ID}|\"/[^\"]*{WHOLE_ID}[^\"]*\"")
 
 
 def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> str:
@@ -74,7 +80,7 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
     The log at {path}/log is fetched only if the exit status does not give the reason.
     """
-    exit_status = str(status)
+    exit_status = shorten(str(status), MAX_LINE_CHARS)
     log = _fetch_log(reader, path) if is_status_vague(exit_status) else []
     return parse_failure_reason(exit_status, log)
 
@@ -187,9 +193,8 @@ def normalize_error(reason: str, vm_id: object) -> str:
 
     Quoted names that contain the machine's ID are removed too.
     """
-    pattern = UNIQUE_ID
-    if vm_id:
-        whole_id = rf"(?<![\da-f]){re.escape(str(vm_id))}(?![\da-f])"  # not in a number or a hash
-        pattern += f"|'[^']*{whole_id}[^']*'|{whole_id}"
-        pattern += f'|"/[^"]*{whole_id}[^"]*"'  # rsync puts a path in double quotes
-    return re.sub(pattern, "", reason, flags=re.IGNORECASE)
+    text = UNIQUE_ID.sub("", reason)
+    if not vm_id:
+        return text
+    marked = text.replace(str(vm_id), ID_MARK)
+    return NAME_WITH_ID.sub("", marked).replace(ID_MARK, str(vm_id))

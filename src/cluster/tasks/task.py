@@ -6,16 +6,18 @@ from functools import lru_cache
 from typing import NamedTuple, TypedDict
 
 from ...models import KINDS
-from ...text.sanitize import sanitize
+from ...text.sanitize import sanitize, shorten
 from ...transport.values import Number, parse_int, parse_rows
 from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
+MAX_LINE_CHARS = 32_000  # the command line of a backup can list thousands of IDs
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
 ALREADY_RUNNING = "already running"
 GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
-QEMU_OPTIONS = re.compile(r" -id \d+ -name .*(?=' failed: )")
+QEMU_OPTIONS = re.compile(r" -id \d+ -name .*")
+COMMAND_FAILED = "' failed: "
 UPTIME_TICKS_PER_SECOND = 100
 VM_ID_IN_TASK_ID = re.compile(r"(\d+)(?:$|@|-\w+>)", re.ASCII)
 
@@ -56,7 +58,7 @@ class Task(NamedTuple):
 
     @property
     def path(self) -> str:
-        return f"nodes/{self.node}/tasks/{self.upid}"
+        return f"nodes/{self.node}/tasks/{_escape_upid(self.upid)}"
 
     @property
     def is_by_root(self) -> bool:
@@ -149,7 +151,7 @@ def parse_task(row: TaskRow) -> Task:
     return Task(  # keyword arguments are slow, and a call can parse 20,000 tasks
         str(row.get("upid") or ""),
         str(row.get("type") or ""),
-        _parse_status(str(row.get("status") or "RUNNING")),
+        _parse_status(shorten(str(row.get("status") or "RUNNING"), MAX_LINE_CHARS)),
         parse_int(row.get("starttime")) or 0,
         parse_int(row.get("endtime")) or 0,
         str(row.get("node") or ""),
@@ -165,17 +167,23 @@ def _parse_status(status: str) -> str | None:
 
 def parse_exit_status(status: str) -> str:
     """Sanitise an exit status. QEMU's options would bury the reason, which comes after them."""
-    return sanitize(QEMU_OPTIONS.sub(" ...", status), MAX_STATUS_CHARS)
+    command, separator, reason = status.rpartition(COMMAND_FAILED)
+    return sanitize(QEMU_OPTIONS.sub(" ...", command) + separator + reason, MAX_STATUS_CHARS)
 
 
 def parse_log_lines(data: object) -> list[str]:
-    """Parse the log of a task or a replication job into its lines."""
-    return [str(row.get("t")) for row in parse_rows(data)]
+    """Parse the log of a task or a replication job into its lines, and cut very long ones."""
+    return [str(row.get("t"))[:MAX_LINE_CHARS] for row in parse_rows(data)]
 
 
 def build_task_path(upid: str) -> str:
     """Return the API path of a task. Only the node that ran the task can serve this path."""
-    return f"nodes/{upid.split(':')[1]}/tasks/{upid}"
+    return f"nodes/{upid.split(':')[1]}/tasks/{_escape_upid(upid)}"
+
+
+def _escape_upid(upid: str) -> str:
+    """A user's name can have these characters, such as the # of a guest in Entra ID."""
+    return upid.replace("%", "%25").replace("#", "%23").replace("?", "%3F")
 
 
 def parse_start_time(upid: str) -> int:

@@ -28,7 +28,9 @@ LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for an
 NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
 # A VM's line is logged when the percentage changes. A container has one only with a Backup Server.
 # The duration counts from the start of the transfer.
-PROGRESS_LINE = re.compile(r"^INFO: +(\d+% \(.+ of .+\) in .+|processed .+ in .+, uploaded .+)")
+PROGRESS_LINE = re.compile(
+    r"^INFO: +(\d+% \(.{1,30} of .{1,30}\) in .+|processed .{1,30} in .{1,30}, uploaded .+)"
+)
 # The backup goes on, and its task can end with OK (qga_fs_thaw in PVE/VZDump/QemuServer.pm).
 # Version 9 also logs an error that the guest agent returns, but without the command's name.
 THAW_ERROR = re.compile(
@@ -163,11 +165,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         storage,
         results,
         error="" if task.status == "job errors" else error,
-        stopped_ids={
-            _parse_section_status(lines[:index])[0]
-            for index, line in enumerate(lines)
-            if line == GUEST_STOP_LINE
-        },
+        stopped_ids=_parse_stopped_ids(lines),
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
         command=_find_first(COMMAND_LINE, lines),
         current_id=vm_id,
@@ -203,6 +201,17 @@ def _parse_finished_sections(
         section = []
         start_time = 0
     return results, section, start_time
+
+
+def _parse_stopped_ids(lines: list[str]) -> set[int]:
+    stopped_ids = set()
+    vm_id = 0
+    for line in lines:
+        if match := START_LINE.match(line):
+            vm_id = int(match[1])
+        elif line == GUEST_STOP_LINE:
+            stopped_ids.add(vm_id)
+    return stopped_ids
 
 
 def _parse_start(section: list[str]) -> datetime | None:

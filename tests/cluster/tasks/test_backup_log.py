@@ -1,8 +1,8 @@
-"""Test the end times that are parsed from the log of a backup task."""
+"""Test what is parsed from the log of a backup task, and from very long lines."""
 
 import pytest
 
-from src.cluster.tasks.task import parse_task
+from src.cluster.tasks.task import MAX_LINE_CHARS, parse_log_lines, parse_task
 from src.cluster.tasks.vzdump_log import parse_backup_log
 from tests.support.scenarios import NOW
 from tests.support.tasks import HOUR, format_log_time
@@ -29,3 +29,17 @@ def test_a_hook_does_not_shift_the_finished_backups_of_a_running_task():
     ]
     log = parse_backup_log(parse_task({"starttime": NOW - 660}), [{"t": line} for line in lines])
     assert log.results[100].end_time == NOW
+
+
+def test_a_very_long_line_is_cut_before_it_is_parsed():
+    progress = "INFO:   3% (" + "1 of " * 200_000
+    assert [len(line) for line in parse_log_lines([{"t": progress}])] == [MAX_LINE_CHARS]
+    assert parse_backup_log(parse_task({}), [{"t": progress}]).progress == ""
+
+
+def test_a_very_long_exit_status_keeps_its_reason():
+    options = " -id 100 -name web" * 60_000
+    task = parse_task(
+        {"status": f"start failed: command '/usr/bin/kvm{options}' failed: got timeout"}
+    )
+    assert task.status == "start failed: command '/usr/bin/kvm ...' failed: got timeout"
