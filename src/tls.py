@@ -8,6 +8,7 @@ from base64 import b64decode
 from pathlib import Path
 
 from .models import ProxmoxError
+from .text.files import FileTooLargeError, read_small_file
 from .text.sanitize import sanitize
 
 CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
@@ -60,15 +61,17 @@ def load_ca(value: str) -> str:
 def _load_ca_file(path: str) -> str:
     """Read a PEM or DER file, and return its certificates as PEM. Raises ValueError on failure."""
     try:
-        content = Path(path).read_bytes()
+        content = read_small_file(Path(path))
         if content.startswith(b"\x30\x82"):  # DER, which Windows exports
             return _parse_certificates(ssl.DER_cert_to_PEM_cert(content))
         # PowerShell's > writes UTF-16, in which a null byte follows each ASCII character.
         return _parse_certificates(content.replace(b"\0", b"").decode("ascii", errors="ignore"))
-    except (OSError, ValueError):
+    except (OSError, ValueError) as error:
         problem = "but must be true, false or the path of a readable certificate file"
         if os.path.isdir(path):
             problem = "which is a directory instead of a certificate file"
+        elif isinstance(error, FileTooLargeError):
+            problem = f"which {error}"
         safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
         raise ValueError(
             f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}. To use Proxmox's own CA, "

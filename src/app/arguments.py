@@ -18,7 +18,8 @@ from pydantic import Field
 from pydantic.json_schema import SkipJsonSchema
 
 from .. import models
-from ..text.identifiers import IDENTIFIER_FORMATS
+from ..text.formatting import inflect, join_truncated
+from ..text.identifiers import IDENTIFIER_FORMATS, MAX_TEXT_CHARS
 from ..text.sanitize import sanitize
 from .log_handler import NonBlockingHandler
 
@@ -79,7 +80,9 @@ ARGUMENTS_ADDED_BY_CLIENTS = (  # arguments that MCP clients add to calls, and t
 ARGUMENT_FORMATS = {
     **IDENTIFIER_FORMATS,
     # parse_period validates these, and its error has the accepted forms and the cluster's time.
-    **dict.fromkeys(("since", "until"), (r"(?s).{1,1000}", "a time such as 24h or 02:00")),
+    **dict.fromkeys(
+        ("since", "until"), (rf"(?s).{{1,{MAX_TEXT_CHARS}}}", "a time such as 24h or 02:00")
+    ),
     "string": (r"[^,;[\]{}]{1,100}", "a single value of at most 100 characters, without commas"),
     "boolean": (r"true|false", "true or false"),  # not 1, "yes" or "True"
 }
@@ -93,12 +96,18 @@ def parse_arguments(
     An argument that is null, blank or "null" counts as missing. So does until="now", the default.
     """
     parameters = schema["properties"]
-    names = ", ".join(parameters)
-    problems = [f"{name[:40]!r} is not a parameter (valid: {names})" for name in refused]
+    problems = []
+    if refused:
+        names = join_truncated(repr(name[:40]) for name in refused)
+        verdict = inflect(refused, "is not a parameter", "are not parameters")
+        problems.append(f"{names} {verdict} (valid: {', '.join(parameters)})")
     parsed: dict[str, Any] = {}
     for name, parameter in parameters.items():
         value = arguments.get(name)
-        kind = parameter["type"]
+        kind = parameter.get("type")
+        if not {name, str(kind)} & ARGUMENT_FORMATS.keys():  # of an added tool; the SDK checks it
+            parsed |= {name: value} if name in arguments else {}
+            continue
         # Many clients send numbers and booleans as strings.
         text = value.strip() if isinstance(value, str) else json.dumps(value)
         pattern, expected = ARGUMENT_FORMATS.get(name) or ARGUMENT_FORMATS[kind]
@@ -157,11 +166,12 @@ class StrictServer(MCPServer[Any]):
     async def list_tools(self) -> Any:
         tools = await super().list_tools()
         for tool in tools:
-            output_schema = tool.output_schema or {}
-            tool.input_schema = simplify_schema(tool.input_schema, {})
-            tool.output_schema = simplify_schema(output_schema, output_schema.get("$defs", {}))
-            # The SDK keeps the docstrings of nested dataclasses, but drops that of the result.
-            tool.output_schema["description"] = getdoc(getattr(models, output_schema["title"]))
+            inputs, output = tool.input_schema, tool.output_schema or {}
+            tool.input_schema = simplify_schema(inputs, inputs.get("$defs", {}))
+            if model := getattr(models, output.get("title", ""), None):
+                tool.output_schema = simplify_schema(output, output.get("$defs", {}))
+                # The SDK keeps the docstrings of nested dataclasses, but drops that of the result.
+                tool.output_schema["description"] = getdoc(model)
             if tool.name not in TOOLS_IGNORING_UNKNOWN_ARGUMENTS:
                 tool.input_schema["additionalProperties"] = False
         return tools

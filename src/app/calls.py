@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import anyio
 import anyio.from_thread
 import anyio.to_thread
+from anyio.lowlevel import RunVar
 from mcp.server.mcpserver import Context
 from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import CallToolResult, TextContent
@@ -24,7 +25,7 @@ from ..models import Action, PowerResult, ProxmoxError
 from ..settings import Settings
 
 if TYPE_CHECKING:
-    from ..client import Progress, ProxmoxClient
+    from ..client import Cancelled, Progress, ProxmoxClient
     from .rendering.response import RenderedResult, ToolResult
 
 INTERNAL_ERROR = (
@@ -40,7 +41,14 @@ NO_REQUEST_ERROR = "Context is not available outside of a request"
 # anyio's default limiter allows 40 threads, which the SDK also uses for stdin and stdout. With that
 # limiter, 40 calls that wait for Proxmox would block the whole server.
 UNLIMITED_THREADS = anyio.CapacityLimiter(math.inf)
+MAX_LISTS = 8  # at a time; each takes dozens of threads
+MAX_WAIT_FOR_TURN = 30  # seconds
+BUSY_ERROR = (
+    f"Nothing was sent to Proxmox: other lists have kept this server busy for {MAX_WAIT_FOR_TURN} "
+    f"s. Try again, with at most {MAX_LISTS} lists at a time."
+)
 
+_list_turns = RunVar[anyio.Semaphore]("list turns")  # one for each event loop
 log = logging.getLogger("mcp-proxmox")
 _client_lock = Lock()  # concurrent calls must share one client
 
@@ -64,6 +72,24 @@ async def run_tool(
         log.exception("Unexpected error. Please report it as a bug:")
         raise ToolError(INTERNAL_ERROR) from None
     return CallToolResult(content=[TextContent(type="text", text=text)], structured_content=content)
+
+
+async def run_list_tool(
+    call: Callable[[ProxmoxClient, Cancelled], ToolResult],
+) -> CallToolResult:
+    """Run a list when its turn comes, with support for cancellation."""
+    turns = _list_turns.get(None) or anyio.Semaphore(MAX_LISTS)
+    _list_turns.set(turns)
+    with anyio.move_on_after(MAX_WAIT_FOR_TURN) as wait:
+        await turns.acquire()
+    if wait.cancelled_caught:
+        raise ToolError(BUSY_ERROR)
+    cancelled = Event()
+    try:
+        return await run_tool(lambda proxmox: call(proxmox, cancelled.is_set))
+    finally:
+        cancelled.set()
+        turns.release()
 
 
 async def run_power_tool(

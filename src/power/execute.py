@@ -74,7 +74,7 @@ def execute_power_action(
     fails, or if its outcome is unknown.
     """
     start_time = time.monotonic()
-    api = api.with_deadline(start_time + CALL_TIMEOUT)
+    api = api.with_deadline(start_time + CALL_TIMEOUT).with_action_threads()
     call = PowerCall(api.settings.urls, vm_id, action)
     audit = PowerActionAudit(action, vm_id, node)
     try:

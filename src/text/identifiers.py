@@ -4,6 +4,7 @@ import re
 
 from ..models import ProxmoxError
 
+MAX_TEXT_CHARS = 1_000
 # The pattern of a valid value and its description, by parameter name.
 IDENTIFIER_FORMATS = {
     "vm_id": (r"[1-9][0-9]{2,8}(\.0)?", "an integer from 100 to 999999999"),
@@ -30,6 +31,11 @@ def parse_text_argument(parameter: str, value: object) -> str | None:
 
     Raises ProxmoxError for other types: as text, timedelta(hours=3) would be the time 3:00:00.
     """
+    if isinstance(value, str) and len(value) > MAX_TEXT_CHARS:
+        raise ProxmoxError(
+            f"Nothing was sent to Proxmox: {parameter} must have at most {MAX_TEXT_CHARS:,} "
+            "characters"
+        )
     if value is None or isinstance(value, str):
         return value
     if not value:  # as in status=only_running and "running"

@@ -2,7 +2,7 @@
 
 import logging
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
 from copy import copy
 from functools import partial
@@ -19,6 +19,7 @@ from .cache import Request, ResponseCache
 from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
+    CallCancelledError,
     TokenRejectedByNodeError,
     build_not_proxmox_error,
     build_too_large_error,
@@ -49,16 +50,19 @@ class Api:
 
     Attributes:
         deadline: The value of time.monotonic() after which no ClusterReader of this Api waits.
+        is_cancelled: Once this function returns True, the Api sends no further request.
     """
 
     def __init__(self, clients_by_url: Mapping[str, Any], settings: Settings) -> None:
         self.settings = settings
         self.url = settings.urls[0]
         self.deadline = math.inf
+        self.is_cancelled: Callable[[], bool] = lambda: False
         self.route = Route(settings.urls)
         self.clients_by_url = clients_by_url
         self._connection = Connection(settings)
         self._threads = WorkerPool(MAX_REQUEST_THREADS)
+        self._action_threads = WorkerPool(MAX_REQUEST_THREADS)
         self.submit = self._threads.submit  # runs a function in a worker thread
         self._scheduler = Scheduler()
         self.gate = Gate(self.submit)
@@ -86,6 +90,23 @@ class Api:
         api = copy(self)
         api.deadline = deadline
         return api
+
+    def with_cancellation(self, is_cancelled: Callable[[], bool] | None) -> "Api":
+        """Return an Api for a call that can be cancelled, or with None for one that cannot."""
+        api = copy(self)
+        api.is_cancelled = is_cancelled or (lambda: False)
+        return api
+
+    def with_action_threads(self) -> "Api":
+        """Return an Api for a power action, whose requests must not queue behind those of lists."""
+        api = copy(self)
+        api._threads = self._action_threads
+        api.submit = api._threads.submit
+        return api
+
+    def raise_if_cancelled(self) -> None:
+        if self.is_cancelled():
+            raise CallCancelledError("The call was cancelled")
 
     def get(self, path: str) -> Any:
         """GET an API path, such as nodes/pve1/qemu, and return the data of the response."""
@@ -116,7 +137,8 @@ class Api:
                 raise
             data = self.get(endpoint.path)
         if endpoint.follow_up:
-            endpoint.follow_up(self, endpoint.node, data)
+            # These requests complete a response that is cached for later calls.
+            endpoint.follow_up(self.with_cancellation(None), endpoint.node, data)
         return endpoint.parse(data)
 
     def clean_up(self) -> None:
@@ -126,6 +148,7 @@ class Api:
 
     def _request(self, method: str, path: str, **params: Any) -> Any:
         """Send one request and return its data. Raises ProxmoxError if it fails."""
+        self.raise_if_cancelled()
         url = self.url
         node = parse_node_from_path(path)
         try:

@@ -15,7 +15,7 @@ from .api import Api, build_timeout_error, wait_for_all, wait_for_result
 from .cache import Request, is_answered
 from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
-from .errors import NotProxmoxError, is_timeout
+from .errors import CallCancelledError, NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .pvestatd import Pvestatd
@@ -292,8 +292,14 @@ class ClusterReader:
             return self._requests[endpoint.key]
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
-        request, _, deadline, _ = self._start_request(endpoint)
-        result: T | ProxmoxError = wait_for_result(request.response, deadline - time.monotonic())
+        pending = self._start_request(endpoint)
+        timeout = pending.deadline - time.monotonic()
+        result: T | ProxmoxError = wait_for_result(pending.request.response, timeout)
+        if isinstance(result, CallCancelledError) and not self.api.is_cancelled():
+            with self._lock:  # this call had shared the request of another, so it sends its own
+                if self._requests.get(endpoint.key) is pending:
+                    del self._requests[endpoint.key]
+            return self._wait_for_response(endpoint)
         return result
 
 

@@ -131,7 +131,7 @@ def test_each_invalid_setting_is_reported_with_its_fix(monkeypatch: Patch, tmp_p
     for title, changes in INVALID_SETTINGS.items():
         add(title, changes)
     with monkeypatch.context() as patch:
-        patch.setattr(Path, "read_bytes", raise_permission_error)
+        patch.setattr(Path, "open", raise_permission_error)
         add("an unreadable CA file", {VERIFY_SSL: "/pve-root-ca.pem"})
     add("no .env")
     write_env_file(tmp_path / ".env", VALID_SETTINGS | {TOKEN_SECRET: ""})
@@ -486,7 +486,7 @@ def test_an_unreadable_mount_is_named_until_the_environment_is_complete(
         mounted_file.mkdir()
     else:  # no file mode stops root, which may run the tests
         write_env_file(mounted_file, VALID_SETTINGS)
-        monkeypatch.setattr(Path, "read_bytes", raise_permission_error)
+        monkeypatch.setattr(Path, "open", raise_permission_error)
     for name, value in VALID_SETTINGS.items():
         with pytest.raises(ProxmoxError, match=f"{cause}.* --env-file"):
             Settings.read()
@@ -555,3 +555,11 @@ def test_a_pipe_can_supply_the_settings(monkeypatch, tmp_path, project, place):
     os.mkfifo(pipe)
     Thread(target=write_env_file, args=(pipe, VALID_SETTINGS), daemon=True).start()
     assert Settings.read().urls == (VALID_SETTINGS[URL],)
+
+
+@pytest.mark.parametrize("separator", ["=", ": "])
+def test_a_host_name_can_look_like_a_variable(tmp_path, separator):
+    values = VALID_SETTINGS | {"PROXMOX_URL": "https://proxmox_1:8006"}
+    lines = (f"{name}{separator}{value}" for name, value in values.items())
+    (tmp_path / ".env").write_text("\r\n".join(lines), "utf-8-sig")
+    assert Settings.read().urls == ("https://proxmox_1:8006",)

@@ -206,6 +206,7 @@ def _format_details_column(machine: Machine) -> str:
         may_be_ha = machine.managed and machine.task.user == ROOT_USER
         user = f" by {machine.task.user}" if machine.task.user and not may_be_ha else ""
         task = f"{machine.task.type}{user} running since {machine.task.since_time}"
+    more_tags = f" and {machine.more_tags:,} more" if machine.more_tags else ""
     waits = [f"for {resource} {format_percent(ratio)}" for resource, ratio in machine.waits.items()]
     return join_present(
         machine.template and "template",
@@ -215,7 +216,7 @@ def _format_details_column(machine: Machine) -> str:
         waits and f"waits {' and '.join(waits)} of the time",
         machine.disk_total and f"root disk {format_bytes(machine.disk_total, machine.disk_used)}",
         _format_fullest_disk(machine),
-        machine.tags and f"tags {', '.join(machine.tags)}",
+        machine.tags and f"tags {', '.join(machine.tags)}{more_tags}",
         machine.pool and f"pool {machine.pool}",
         separator="; ",
     )
