@@ -256,7 +256,7 @@ def read_peak_memory(pid: int) -> int:
 
 
 def main() -> None:
-    parser = ArgumentParser("python -m tests.benchmark", description=__doc__)
+    parser = ArgumentParser("python -m tests.tools.benchmark", description=__doc__)
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
     mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
@@ -282,3 +282,7 @@ def main() -> None:
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)
     measure_growth(checkouts)
+
+
+if __name__ == "__main__":
+    main()

@@ -110,6 +110,10 @@ def main() -> None:
     write_constraints(TEST_CONSTRAINTS, test_pins, list_bounds(test_versions, test_pins))
     write_setuptools_bound(format_bound(setuptools))
     print(
-        "Renewed the bounds. Check their wheels with .venv/bin/python -m tests.wheels. Then delete "
-        ".venv, and run bash .ci/run to test the new versions."
+        "Renewed the bounds. Check their wheels with .venv/bin/python -m tests.tools.wheels. "
+        "Then delete .venv, and run bash .ci/run to test the new versions."
     )
+
+
+if __name__ == "__main__":
+    main()

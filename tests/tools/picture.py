@@ -1,4 +1,4 @@
-"""Draw excerpts of the demo as tests/demo.svg for the README: `python -m tests.picture`."""
+"""Draw excerpts of the demo as tests/demo.svg for the README: `python -m tests.tools.picture`."""
 
 import re
 import subprocess
@@ -101,3 +101,7 @@ def draw_picture(examples: list[Example]) -> str:
 def main() -> None:
     demo = subprocess.check_output(DEMO_COMMAND, text=True, cwd=ROOT)
     PICTURE.write_text(draw_picture(select_examples(demo)), encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()

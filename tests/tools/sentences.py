@@ -1,8 +1,8 @@
 """Serve a cluster with a few problems, to see how a model handles everyday prompts.
 
-`python -m tests.sentences` prints the connection settings and the prompts, each with its expected
-outcome. Prompts and outcomes are model-labelled. On exit, it prints the power actions that the
-cluster received.
+`python -m tests.tools.sentences` prints the connection settings and the prompts, each with its
+expected outcome. Prompts and outcomes are model-labelled. On exit, it prints the power actions that
+the cluster received.
 """
 
 import asyncio
@@ -162,3 +162,7 @@ async def run() -> None:
 def main() -> None:
     with suppress(KeyboardInterrupt):
         asyncio.run(run())
+
+
+if __name__ == "__main__":
+    main()

@@ -66,3 +66,7 @@ def main() -> None:
     if problems:
         sys.exit("\n".join([*problems, NEXT_STEP]))
     print("Every package has a wheel.")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,4 +1,4 @@
-"""Try the server with real MCP clients: `python -m tests.clients`.
+"""Try the server with real MCP clients: `python -m tests.tools.clients`.
 
 Each client lists the tools and calls them on its own fake cluster, and one line reports whether it
 got the expected answers. The clients are installed in a temporary directory, which takes a minute
@@ -183,3 +183,7 @@ def main() -> None:
         packages = [f"mcp=={SDK_1}", "playwright"]
         subprocess.run(["env/bin/pip", "install", "-q", *packages], check=True)
         sys.exit(asyncio.run(try_clients()))
+
+
+if __name__ == "__main__":
+    main()
