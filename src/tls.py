@@ -8,7 +8,7 @@ from base64 import b64decode
 from pathlib import Path
 
 from .models import ProxmoxError
-from .text.files import FileTooLargeError, read_small_file
+from .text.files import FileTooLargeError, decode_text, read_small_file
 from .text.sanitize import sanitize
 
 CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
@@ -64,8 +64,7 @@ def _load_ca_file(path: str) -> str:
         content = read_small_file(Path(path))
         if content.startswith(b"\x30\x82"):  # DER, which Windows exports
             return _parse_certificates(ssl.DER_cert_to_PEM_cert(content))
-        # PowerShell's > writes UTF-16, in which a null byte follows each ASCII character.
-        return _parse_certificates(content.replace(b"\0", b"").decode("ascii", errors="ignore"))
+        return _parse_certificates(decode_text(content))
     except (OSError, ValueError) as error:
         problem = "but must be true, false or the path of a readable certificate file"
         if os.path.isdir(path):

@@ -12,7 +12,7 @@ import pytest
 from dotenv import dotenv_values
 
 from src.models import ProxmoxError
-from src.settings import PROJECT, Settings, read_settings
+from src.settings import PROJECT, Settings
 from tests.support.cluster import build_environ
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
@@ -232,12 +232,6 @@ def test_an_env_file_in_the_working_directory_cannot_set_the_url_for_an_exported
         Settings.read()
 
 
-def test_read_settings_and_from_env_remain_available_to_scripts(monkeypatch: Patch) -> None:
-    for name, value in VALID_SETTINGS.items():
-        monkeypatch.setenv(name, value)
-    assert read_settings().urls == Settings.from_env(os.environ).urls == (VALID_SETTINGS[URL],)
-
-
 def test_the_environment_overrides_the_env_file(monkeypatch: Patch, tmp_path: Path) -> None:
     write_env_file(tmp_path / ".env", VALID_SETTINGS)
     monkeypatch.setenv(TOKEN_ID, "environment")
@@ -329,7 +323,9 @@ def test_a_relative_ca_path_is_resolved_against_the_projects_env_file(
     assert Settings.read().ca.split() == pem.split()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize(
+    "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "latin-1"]
+)
 def test_the_env_file_is_parsed_in_common_encodings_and_styles(
     monkeypatch: Patch, tmp_path: Path, encoding: str
 ) -> None:
@@ -379,13 +375,16 @@ def test_a_ca_file_may_have_a_windows_path_and_encoding(
         monkeypatch.delenv(VERIFY_SSL)
 
 
-def test_a_non_ascii_ca_path_works_in_an_env_file_with_a_windows_code_page(
-    fakepve_cafile: str, monkeypatch: Patch, tmp_path: Path
+def test_a_value_in_a_windows_code_page_is_told_to_use_utf_8(
+    fakepve_cafile: str, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("locale.getencoding", lambda: "cp1252")
     pem = Path(fakepve_cafile).read_text()
     (tmp_path / "B\u00fcro.pem").write_text(pem)
-    write_env_file(tmp_path / ".env", VALID_SETTINGS | {VERIFY_SSL: "B\u00fcro.pem"}, "cp1252")
+    values = VALID_SETTINGS | {VERIFY_SSL: "B\u00fcro.pem"}
+    write_env_file(tmp_path / ".env", values, "cp1252")
+    with pytest.raises(ProxmoxError, match=rf"{VERIFY_SSL} could not be decoded\. Save .* UTF-8"):
+        Settings.read()
+    write_env_file(tmp_path / ".env", values)
     assert Settings.read().ca == pem
 
 
@@ -516,13 +515,13 @@ def foreign_pipe(monkeypatch, tmp_path, project):
     """Provide a pipe as the working directory's .env. Reading it fails instead of hanging."""
     pipe = tmp_path / ".env"
     os.mkfifo(pipe)
-    read_bytes = Path.read_bytes
+    open_file = Path.open
 
-    def read_any_other_file(path):
+    def open_any_other_file(path, *args, **options):
         assert path != pipe, "opening a pipe without a writer would hang"
-        return read_bytes(path)
+        return open_file(path, *args, **options)
 
-    monkeypatch.setattr(Path, "read_bytes", read_any_other_file)
+    monkeypatch.setattr(Path, "open", open_any_other_file)
     monkeypatch.setenv(TOKEN_SECRET, SECRET)
     return pipe
 
