@@ -5,7 +5,6 @@ features. Other MCP clients silently replace a value that is out of bounds.
 """
 
 import json
-import logging
 import re
 import sys
 from functools import partial
@@ -21,7 +20,7 @@ from .. import models
 from ..text.formatting import inflect, join_truncated
 from ..text.identifiers import IDENTIFIER_FORMATS, MAX_TEXT_CHARS
 from ..text.sanitize import sanitize
-from .log_handler import NonBlockingHandler
+from .log_handler import NonBlockingHandler, enable_audit_log
 
 Schema = dict[str, Any]
 OptionalText = str | SkipJsonSchema[None]  # the schema has only the string, and thus no union
@@ -157,7 +156,7 @@ class StrictServer(MCPServer[Any]):
 
         The SDK's commands, such as `mcp run`, call this method instead of `main`.
         """
-        log = logging.getLogger("mcp-proxmox")
+        log = enable_audit_log()
         if sys.stderr and not log.hasHandlers():
             # The handler stays, because a power action can log its outcome after this call returns.
             log.addHandler(NonBlockingHandler())

@@ -16,7 +16,7 @@ from ..settings import VARIABLES, Settings
 from ..version import VERSION
 from .arguments import StrictServer
 from .calls import log_settings
-from .log_handler import NonBlockingHandler
+from .log_handler import NonBlockingHandler, enable_audit_log
 
 HELP_EPILOG = f"Settings are read from the environment or a .env file: {', '.join(VARIABLES)}."
 GC_THRESHOLD = 20_000  # allocations; Python's default makes a large list run dozens of collections
@@ -39,7 +39,7 @@ def run(mcp: StrictServer) -> None:
 
         os._exit(0 if run_check() else 1)  # a normal exit would wait for hung requests
     mcp.shows_notes = options.notes == "true"
-    if "true" in options.watch_only:
+    if options.watch_only == "true":
         for tool in asyncio.run(mcp.list_tools()):
             if not tool.annotations.read_only_hint:
                 mcp.remove_tool(tool.name)
@@ -47,6 +47,7 @@ def run(mcp: StrictServer) -> None:
     if os.getpid() == 1 and os.fstat(0).st_rdev == os.stat(os.devnull).st_rdev:
         sys.exit(f"ERROR: {STDIN_ADVICE}")
     logging.basicConfig(handlers=[NonBlockingHandler()], level=logging.ERROR)
+    enable_audit_log()
     # PID 1 ignores signals for which it has no handler.
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signal_number, _exit_now)
@@ -89,11 +90,9 @@ def _parse_command_line(mcp: StrictServer) -> argparse.Namespace:
     )
     parser.add_argument(
         "--watch-only",
-        "--read-only",
-        action="append",  # if the option is repeated, any "true" wins
         nargs="?",
         const="true",
-        default=[],
+        default="false",
         choices=("true", "false"),
         help="offer only the three list tools, and none that start, stop or reboot machines",
     )

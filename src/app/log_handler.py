@@ -13,6 +13,13 @@ FLUSH_TIMEOUT = 0.5  # seconds
 FORMATTER = logging.Formatter("%(asctime)s %(levelname)s %(message)s", "%Y-%m-%dT%H:%M:%S%z")
 
 
+def enable_audit_log() -> logging.Logger:
+    """Return the server's logger, at the audit log's level unless the program has set one."""
+    log = logging.getLogger("mcp-proxmox")
+    log.setLevel(log.level or logging.INFO)
+    return log
+
+
 class NonBlockingHandler(QueueHandler):
     """Passes log lines to a writer thread, so that an unread stderr blocks neither calls nor exit.
 

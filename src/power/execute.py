@@ -24,6 +24,7 @@ from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
+from ..transport.deadlines import CALL_TIMEOUT
 from ..transport.endpoints import RESOURCES
 from ..transport.errors import NotProxmoxError
 from ..transport.failover import choose_url
@@ -44,7 +45,7 @@ from .request import (
     format_action,
 )
 from .timeouts import fetch_timeout
-from .wait import CALL_TIMEOUT, wait_for_outcome
+from .wait import wait_for_outcome
 
 CHECK_TIMEOUT = 3.0  # seconds for the checks whose result may stay unknown
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
@@ -66,7 +67,7 @@ REPLACED_REASONS = ("", "Internal Server Error")
 
 
 def execute_power_action(
-    api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool]
+    api: Api, node: str, vm_id: int, action: Action, cancelled: Callable[[], bool] | None
 ) -> PowerResult:
     """Carry out the action, and wait for its outcome. The call ends after CALL_TIMEOUT.
 
@@ -103,7 +104,7 @@ def execute_power_action(
 
 
 def _prepare_request(
-    api: Api, node: str, vm_id: int, call: PowerCall, cancelled: Callable[[], bool]
+    api: Api, node: str, vm_id: int, call: PowerCall, cancelled: Callable[[], bool] | None
 ) -> PowerRequest:
     """Decide whether to send the action, to join one that is in progress, or to do nothing.
 
@@ -117,7 +118,7 @@ def _prepare_request(
             _check_live_state(request)
             if request.must_be_sent and request.action in ("shutdown", "reboot"):
                 _check_configuration(request)
-            if request.must_be_sent and cancelled():
+            if request.must_be_sent and cancelled and cancelled():
                 raise ProxmoxError(f"The {request} was cancelled")
             if request.must_be_sent and api.deadline - time.monotonic() < MIN_SECONDS_FOR_POST:
                 raise ProxmoxError(f"Proxmox answered the checks before the {request} too slowly")

@@ -13,6 +13,7 @@ from ..cluster.history.running_tasks import TASK_GRACE_PERIOD, probe_task_contro
 from ..cluster.tasks.task_lists import TaskHistory, fetch_history
 from ..diagnostics.explanations.machines import (
     describe_migrated_copies,
+    describe_qemu_state,
     format_qemu_state,
     format_unlock_advice,
 )
@@ -82,7 +83,7 @@ def refuse_if_impossible(request: PowerRequest) -> None:
         return
     if machine.lock and machine.lock != "mounted":
         raise _explain_lock(reader, request)
-    if machine.trouble and action != "stop":
+    if machine.is_halted and action != "stop":
         raise _explain_halted_guest(request)
     if action == "reboot" and fetch_membership(api).is_quorate is False:
         raise ProxmoxError(
@@ -173,6 +174,6 @@ def _explain_halted_guest(request: PowerRequest) -> ProxmoxError:
         )
     cause = (
         f"{machine.label} is {format_qemu_state(machine.status)}, so a {request.action} would not "
-        f"work. {machine.trouble}"
+        f"work. {describe_qemu_state(machine.status)}"
     )
     return ProxmoxError(cause, advice)

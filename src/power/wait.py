@@ -3,6 +3,7 @@
 import time
 
 from ..models import PowerResult
+from ..transport.deadlines import POWER_TIMEOUT
 from .outcome import explain_failure, explain_success, explain_unfinished
 from .progress import (
     Failure,
@@ -14,9 +15,6 @@ from .progress import (
 )
 from .request import PowerRequest
 
-# These are seconds from the beginning of a call. MCP clients commonly give up after 60.
-POWER_TIMEOUT = 45.0  # no new round of polling begins after this time
-CALL_TIMEOUT = 50.0  # no response is awaited after this time
 # A container whose start has failed briefly appears to run, and a new process may be that of HA's
 # next attempt. So a failure is reported only once the tasks and the status have settled.
 FAILED_TASK_GRACE_SECONDS = 2.0

@@ -19,8 +19,6 @@ from ..transport.reader import ClusterReader, build_unknown_node_error
 from .infrastructure import fetch_nodes_with_zfs_cache
 from .storages import FRESH_NODE_STORAGE, fetch_storages_with_details
 
-SERVING_NODE_ALIAS = "localhost"  # Proxmox accepts it for the node that we connect to
-
 
 def look_up_nodes(api: Api) -> list[Node]:
     reader = ClusterReader(choose_url(api))
@@ -35,9 +33,6 @@ def look_up_node(api: Api, name: str) -> Node:
 
 
 def look_up_storages(api: Api, node: str) -> list[Storage]:
-    # Under a second name, a node could get a second list while the first one hangs.
-    if node == SERVING_NODE_ALIAS and (name := ClusterReader(choose_url(api)).fetch_serving_node()):
-        return [replace(storage, nodes=[node]) for storage in look_up_storages(api, name)]
     reader = _open_node_reader(api, node, FRESH_NODE_STORAGE)
     storages = [s for s in fetch_node_storages(reader, [node]) if s.nodes == [node]]
     targets = fetch_full_targets(reader, storages, fetch_space_failures(reader))
@@ -52,7 +47,7 @@ def _open_node_reader(api: Api, node: str, endpoint: Endpoint[Any]) -> ClusterRe
     reader = ClusterReader(choose_url(api), READ_TIMEOUT)
     error = reader.fetch_error(NODES)
     # Without its row in /nodes, the node's own response still answers the question.
-    if node == SERVING_NODE_ALIAS or (error and error.status >= 500):
+    if error and error.status >= 500:
         reader.nodes = {node: {"node": node, "status": "online"}}
     else:
         reader.fetch_nodes()

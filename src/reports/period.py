@@ -16,7 +16,8 @@ from ..text.formatting import MAX_NAMES, format_duration
 from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..transport.api import Api
-from ..transport.endpoint import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT, Endpoint
+from ..transport.deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
+from ..transport.endpoint import Endpoint
 from ..transport.failover import open_reader, select_nodes
 from ..transport.reader import ClusterReader
 from .sections import Section

@@ -3,9 +3,8 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
 from datetime import timezone
-from typing import NamedTuple
+from typing import NamedTuple, Self
 from zoneinfo import available_timezones
 
 from ..diagnostics.rules.base import Finding, Severity
@@ -48,16 +47,22 @@ class Section(NamedTuple):
     lines: list[str]
 
 
-@dataclass(kw_only=True)
-class Layout:
-    """The sections that appear before and after the table in a list tool's text output.
+class Layout(NamedTuple):
+    """The sections that appear before and after the table in a list tool's text output."""
 
-    The structured content and the repr omit the sections, because other fields have their lines.
-    """
+    before_rows: Sequence[Section] = ()
+    after_rows: Sequence[Section] = ()
+    disks_title: str = DISKS  # in list_storage; it can give their age
 
-    before_rows: Sequence[Section] = field(default=(), repr=False)
-    after_rows: Sequence[Section] = field(default=(), repr=False)
-    disks_title: str = field(default=DISKS, repr=False)  # in list_storage; it can give their age
+
+class Report:
+    """Adds a layout to a result. It is no field of the dataclass, so `asdict` omits it."""
+
+    layout = Layout()
+
+    def with_layout(self, layout: Layout) -> Self:
+        self.layout = layout
+        return self
 
 
 def format_problems(findings: Iterable[Finding]) -> list[str]:

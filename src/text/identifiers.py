@@ -1,8 +1,10 @@
-"""The valid forms of IDs, node names and text arguments, for the tools and for ProxmoxClient."""
+"""The valid forms of IDs, node names, actions and text, for the tools and for ProxmoxClient."""
 
 import re
+from typing import get_args
 
-from ..models import ProxmoxError
+from ..models import Action, ProxmoxError
+from .sanitize import quote, sanitize
 
 MAX_TEXT_CHARS = 1_000
 # The pattern of a valid value and its description, by parameter name.
@@ -26,8 +28,15 @@ def parse_node_name(value: object) -> str:
     return _parse("node", value)
 
 
+def parse_action(action: Action) -> Action:
+    """Raises ProxmoxError if the value is not one of the four actions."""
+    if action not in get_args(Action):
+        raise ProxmoxError(f"{quote(sanitize(action))} is not one of {', '.join(get_args(Action))}")
+    return action
+
+
 def parse_text_argument(parameter: str, value: object) -> str | None:
-    """Accept a string or None. Take a false value as "", and any other integer as text.
+    """Accept a string or None. Take an integer as text.
 
     Raises ProxmoxError for other types: as text, timedelta(hours=3) would be the time 3:00:00.
     """
@@ -38,8 +47,6 @@ def parse_text_argument(parameter: str, value: object) -> str | None:
         )
     if value is None or isinstance(value, str):
         return value
-    if not value:  # as in status=only_running and "running"
-        return ""
     if isinstance(value, int) and not isinstance(value, bool):
         return str(value)
     raise ProxmoxError(

@@ -7,14 +7,13 @@ from functools import cached_property, lru_cache
 from typing import Any, Generic, TypeVar
 
 from .connection import parse_node_from_path
+from .deadlines import LIST_TIMEOUT
 
 T_co = TypeVar("T_co", covariant=True)
 CacheKey = tuple[str, object]
 
 DEFAULT_GAP_LABEL = "some details"
 NO_GAP = None  # in place of a gap label
-LIST_TIMEOUT = 10.0
-EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
 PROBE_TIMEOUT = 8.0  # for the requests that test a node; leaves time to confirm a timeout
 DETAIL_TIMEOUT = 3.0  # for responses that only add detail to an answer
 

@@ -13,7 +13,8 @@ from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, build_timeout_error, wait_for_all, wait_for_result
 from .cache import Request, is_answered
-from .endpoint import DETAIL_TIMEOUT, LIST_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
+from .deadlines import LIST_TIMEOUT
+from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import CallCancelledError, NotProxmoxError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog

@@ -1,6 +1,7 @@
 """Test the tools without an MCP session, as a user's own tests call them."""
 
 import asyncio
+import json
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -89,33 +90,42 @@ def test_a_power_tool_needs_no_session(proxmox, call_directly, tool, arguments, 
     assert proxmox.posts == [f"{VM}/status/{action}"]
 
 
-@pytest.mark.parametrize("ctx", [None, Context(), SimpleNamespace(report_progress=AsyncMock())])
-def test_a_context_in_third_place_does_not_cut_the_power(proxmox, ctx):
-    prepare_action(proxmox, "shutdown")
-    asyncio.run(server.stop_machine(100, "pve1", ctx))
-    assert proxmox.posts == [f"{VM}/status/shutdown"]
+@pytest.mark.parametrize(("force", "action"), [(True, "stop"), (False, "shutdown")])
+def test_force_is_the_third_argument(proxmox, force, action):
+    prepare_action(proxmox, action)
+    asyncio.run(server.stop_machine(100, "pve1", force))
+    assert proxmox.posts == [f"{VM}/status/{action}"]
 
 
-@pytest.mark.parametrize("force", [True, False, 0, "true"])
-def test_force_in_third_place_is_refused(proxmox, force):
+@pytest.mark.parametrize("force", [Context(), None, 0, 1, "false"])
+def test_a_force_that_is_not_a_bool_is_refused(proxmox, force):
     prepare_action(proxmox, "stop")
     with pytest.raises(ToolError, match=r"Nothing was sent to Proxmox: .* Write force=True"):
         asyncio.run(server.stop_machine(100, "pve1", force))
     assert not proxmox.options  # no client was created
 
 
-@pytest.mark.parametrize(("force", "action"), [(None, "shutdown"), (0, "shutdown"), (1, "stop")])
-def test_force_can_still_be_none_or_an_integer(proxmox, force, action):
-    prepare_action(proxmox, action)
-    asyncio.run(server.stop_machine(100, "pve1", None, force))
-    assert proxmox.posts == [f"{VM}/status/{action}"]
+@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines", "list_storage"])
+def test_a_direct_call_returns_the_same_plain_json_as_a_session(proxmox, call_directly, tool):
+    prepare_host(proxmox)
+    content = call_directly(tool, {})
+    assert json.loads(json.dumps(content)) == content
+    assert content | {"local_time": ""} == call_tool(tool).data | {"local_time": ""}
+    assert content["summary"] not in content["notes"]
 
 
-def test_a_string_as_force_does_not_cut_the_power(proxmox):
-    prepare_action(proxmox, "stop")
-    with pytest.raises(ToolError, match="force must be True or False"):
-        asyncio.run(server.stop_machine(100, "pve1", force="false"))
-    assert proxmox.posts == []
+def test_progress_is_reported_at_the_start_and_then_each_second(configured, cluster):
+    cluster.pve.add_vm(100, "web")
+    cluster.held.add("/cluster/resources")
+    reports = []
+
+    async def record(*report):
+        reports.append(report)
+        if len(reports) == 2:
+            cluster.held.clear()
+
+    asyncio.run(server.start_machine(100, "pve1", ctx=SimpleNamespace(report_progress=record)))
+    assert reports[:2] == [(0, 45, "start 100"), (1, 45, "start 100")]
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """Test the ways to load server.py, and a server that is started with `mcp.run()`."""
 
+import logging
 import os
 import re
 import subprocess
@@ -9,7 +10,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from src.server import log as logger
 from src.server import mcp
 from src.version import RELEASE
 from tests.support.process import ROOT, Server
@@ -39,13 +39,14 @@ def run_script(script, *arguments, cwd=ROOT):
 
 
 def test_importing_the_file_without_its_package_only_imports_it():
-    script = "from server import log, mcp; import sys; print(log.hasHandlers(), '' in sys.path)"
+    script = "import logging, server, sys; print(logging.root.hasHandlers(), '' in sys.path)"
     assert run_script(script, cwd=ROOT / "src") == "False True\n"
 
 
-def test_run_path_runs_the_file_as_a_script(tmp_path):
-    script = f"import runpy; runpy.run_path({SERVER_FILE!r})"
-    assert run_script(script, "--version", cwd=tmp_path).startswith(f"mcp-proxmox {RELEASE}+")
+def test_the_file_runs_as_a_script(tmp_path):
+    command = [sys.executable, "-W", "error", SERVER_FILE, "--version"]
+    output = subprocess.check_output(command, cwd=tmp_path, text=True)
+    assert output.startswith(f"mcp-proxmox {RELEASE}+")
 
 
 def test_a_server_that_the_sdk_loads_has_an_audit_log(configured, sample_cluster, tmp_path):
@@ -72,6 +73,7 @@ def test_a_full_log_pipe_blocks_neither_a_call_nor_the_exit(configured, sample_c
 
 
 def test_a_process_without_stderr_gets_no_log_handler(monkeypatch):
+    logger = logging.getLogger("mcp-proxmox")
     monkeypatch.setattr(logger, "propagate", False)  # hides pytest's handlers
     monkeypatch.setattr(logger, "handlers", [])
     monkeypatch.setattr(mcp, "run_stdio_async", AsyncMock())

@@ -207,11 +207,10 @@ def test_the_totals_cover_only_online_nodes(call: Call, sample_cluster: Cluster)
     assert (totals["cpus"], totals["memory_total"]) == (32, 126 * GIB)
 
 
-def test_list_machines_returns_the_expected_keys_for_a_small_cluster(
-    call: Call, sample_cluster: Cluster
-) -> None:
+def test_a_machines_row_omits_the_default_values(call: Call, sample_cluster: Cluster) -> None:
     for machine in call("list_machines").data["machines"]:
-        assert {"name", "cpu", "memory_total", "uptime", "lock", "tags"} <= machine.keys()
+        assert {"vm_id", "node", "type", "status"} <= machine.keys()
+        assert None not in machine.values()
 
 
 def test_list_machines_truncates_a_long_answer_with_a_note(call: Call, cluster: Cluster) -> None:

@@ -45,7 +45,7 @@ class Calls:
         """Start a call, and return once it has logged whether it sends, joins or ends."""
         logged = len(self.caplog.messages)
         set_state = self.client.set_machine_state
-        call = self.threads.submit(set_state, node, vm_id, action, None, cancelled)
+        call = self.threads.submit(set_state, node, vm_id, action, cancelled=cancelled)
         wait_for(lambda: len(self.caplog.messages) > logged)
         return call
 
@@ -59,7 +59,7 @@ class Calls:
             return cancel
 
         set_state = self.client.set_machine_state
-        call = self.threads.submit(set_state, "pve1", 100, action, None, cancelled)
+        call = self.threads.submit(set_state, "pve1", 100, action, cancelled=cancelled)
         wait_for(lambda: paused.is_set() or call.done())
         return call
 

@@ -22,6 +22,7 @@ def start_vm(patch, **changes):
 
 
 def test_a_start_on_a_full_root_disk_has_an_unknown_outcome(monkeypatch, caplog):
+    caplog.set_level("INFO", "mcp-proxmox")
     text = start_vm(monkeypatch)
     assert "so the outcome is unknown: Proxmox may still carry it out" in text
     assert text.endswith(

@@ -51,7 +51,7 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert len(explained_errors) == output.count("ERROR: ") == 3
     expected = extract_text_without_durations(draw_picture(select_examples(output)))
     actual = extract_text_without_durations(PICTURE.read_text(encoding="utf-8"))
-    assert actual == expected, "Redraw the picture with python -m tests.picture."
+    assert actual == expected, "Redraw the picture with python -m tests.tools.picture."
 
 
 def test_by_default_the_demo_shows_five_examples_and_mentions_the_rest(
@@ -214,9 +214,24 @@ def test_the_settings_printed_by_serve_mode_include_the_ca_certificate(
     anyio.run(query_demo)
 
 
-def test_the_python_example_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
+def read_python_examples():
     page = (ROOT / "src/SETUP.md").read_text(encoding="utf-8")
-    (example,) = re.findall(r"(?s)```python\n(.*?)```", page)
+    return re.findall(r"(?s)```python\n(.*?)```", page)
+
+
+@pytest.mark.parametrize(("status", "exit_status"), [("online", 0), ("offline", 1)])
+def test_the_nightly_script_fails_on_a_critical_problem(proxmox, capfd, status, exit_status):
+    proxmox.add_node("pve1")
+    proxmox.add_node("pve2", status)
+    _, script = read_python_examples()
+    with pytest.raises(SystemExit) as exit_info:
+        exec(script, {})
+    assert exit_info.value.code == exit_status
+    assert ("CRITICAL" in capfd.readouterr().out) is bool(exit_status)
+
+
+def test_the_python_example_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
+    example, _ = read_python_examples()
 
     async def run_example():
         async with serve_cluster(DemoCluster()) as environ:

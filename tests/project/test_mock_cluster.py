@@ -12,15 +12,13 @@ from proxmoxer import ResourceException
 
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
-from src.server import list_infrastructure, start_machine
+from src.server import start_machine
 from tests.support import mock_proxmox
 from tests.support.mcp_client import call_tool
 from tests.support.mock_proxmox import GIB, MockProxmox
 from tests.support.outcomes import Outcome
-from tests.support.process import ROOT
 
 NAS = {"used": GIB, "total": 4 * GIB, "type": "nfs", "shared": True}
-PLAIN_JSON = 'result.model_dump(mode="json")["structured_content"]'
 
 
 @pytest.fixture
@@ -200,14 +198,6 @@ def test_a_storage_can_be_full_but_not_more(proxmox):
     proxmox.add_storage("local", "pve1", used=GIB, total=GIB)
     with pytest.raises(ValueError, match="used must be from 0 to total"):
         proxmox.add_storage("local", "pve1", used=GIB + 1, total=GIB)
-
-
-def test_the_readme_says_how_to_get_plain_json_from_a_direct_call(proxmox):
-    assert f"`{PLAIN_JSON}`" in (ROOT / "README.md").read_text()
-    run_example(proxmox, "GIB")
-    result = asyncio.run(list_infrastructure())
-    assert eval(PLAIN_JSON)["totals"]["online"] == 1
-    assert result.structured_content["totals"].online == 1  # released programs read attributes
 
 
 def test_the_example_of_an_unreachable_host_fails_the_lists_and_the_power_tools(proxmox):

@@ -33,7 +33,7 @@ def test_the_details_say_what_a_vm_uses_of_its_current_size(ask, case):
         name="100",
     )
     assert f" | {cell} | " in answer.text
-    assert answer.data["machines"][0]["memory_used"] == (used and used * GIB)
+    assert answer.data["machines"][0].get("memory_used") == (used and used * GIB)
 
 
 def test_a_figure_from_before_the_balloon_grew_is_not_shown(ask):

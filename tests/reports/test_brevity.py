@@ -13,7 +13,7 @@ from src.app.rendering.rows import format_machine_table
 from src.models import Event, Machine, Period, Storage, Totals, Usage
 from src.reports.infrastructure import InfrastructureReport
 from src.reports.machines import MachineReport
-from src.reports.sections import Section
+from src.reports.sections import Layout, Section
 from src.reports.storages import StorageReport
 from tests.support.cluster import GIB
 from tests.support.faults import fill_node_memory
@@ -231,12 +231,12 @@ def build_oversized_reports():
         "before_rows": [Section("Peaks", lines)],
         "after_rows": [Section("Load", lines), Section("Not checked", not_checked)],
     }
-    shared = {"summary": "A cluster", "notes": lines + not_checked, **sections}
+    shared = {"summary": "A cluster", "notes": lines + not_checked}
     machine = Machine(vm_id=100, node="pve1", type="qemu", status="running")
     storage = Storage(storage="nas", type="nfs", nodes=["pve1"])
     overview_lists = ("attention", "good_news", "not_seen", "done", "observations", "peaks")
     totals = Totals(0, 0, None, None, None, None)
-    return [
+    reports = [
         InfrastructureReport(
             **shared | dict.fromkeys(overview_lists, lines),
             cluster=None,
@@ -252,6 +252,7 @@ def build_oversized_reports():
             **shared, storages=[replace(storage, storage=f"nas{n}") for n in range(900)], disks=[]
         ),
     ]
+    return [report.with_layout(Layout(**sections)) for report in reports]
 
 
 @pytest.mark.parametrize("report", build_oversized_reports(), ids=lambda r: type(r).__name__)
@@ -275,8 +276,7 @@ def test_problems_are_cut_only_at_the_size_limit_and_after_everything_else(count
         summary="A cluster",
         notes=load + problems,
         machines=[replace(machine, vm_id=n) for n in range(100, 999)],
-        after_rows=[Section("Load", load), Section("Problems", problems)],
-    )
+    ).with_layout(Layout(after_rows=[Section("Load", load), Section("Problems", problems)]))
     text, content = render(report)
     assert max(len(text), len(json.dumps(content, default=vars))) < MAX_RESPONSE_CHARS
     for form in (text, "\n".join(content["notes"])):

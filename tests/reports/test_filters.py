@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from src.client import ProxmoxClient
-from src.models import STATES, Machine, ProxmoxError
+from src.diagnostics.explanations.machines import QEMU_STATE_TEXTS
+from src.models import Machine, ProxmoxError
 from src.reports.filters import Filters, parse_status, suggest_alternatives
 from src.settings import Settings
 from tests.support.cluster import Cluster
@@ -128,7 +129,7 @@ def test_synonyms_of_a_status_are_accepted_in_any_case():
 
 
 def test_the_status_filter_accepts_qemu_state_names():
-    for state in (*STATES, "unknown", "inmigrate", "finish-migrate"):
+    for state in (*QEMU_STATE_TEXTS, "unknown", "inmigrate", "finish-migrate"):
         assert parse_status(state.upper()) == state
 
 

@@ -8,7 +8,7 @@ import pytest
 from pydantic import TypeAdapter
 
 from src.client import ProxmoxClient
-from src.models import Machines, ProxmoxError, Storages
+from src.models import Machine, Machines, ProxmoxError, Storages
 from tests.support.changing_cluster import ChangingCluster
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.mcp_client import call_tool
@@ -78,7 +78,7 @@ def test_a_machine_has_the_values_of_the_list(client):
     for row in rows:
         if row["vm_id"] != 310:  # 9.2/lists has it only in its node's list
             machine = client.get_machine_status(row["node"], row["vm_id"])
-            assert to_row(machine, MACHINE_FIELDS) == {key: row.get(key) for key in MACHINE_FIELDS}
+            assert to_row(machine, MACHINE_FIELDS) == to_row(Machine(**row), MACHINE_FIELDS)
 
 
 def test_a_storage_has_the_values_of_the_list(client):
@@ -159,11 +159,10 @@ def test_the_lists_are_iterable_and_truthy_even_if_empty(start_cluster):
     assert list(empty) == []
 
 
-@pytest.mark.parametrize("node", ["pve1", "localhost"])
-def test_a_slow_node_is_awaited_under_its_name_or_alias(start_cluster, node):
-    path = f"/nodes/{node}/status"
+def test_a_slow_node_is_awaited(start_cluster):
+    path = "/nodes/pve1/status"
     start_cluster(set_response(path, {"memory": {"used": 5}}), delay_response(path, 15))
-    assert ProxmoxClient().get_node_resources(node).memory_used == 5
+    assert ProxmoxClient().get_node_resources("pve1").memory_used == 5
 
 
 def test_a_list_result_has_a_length_indexes_and_slices(client):
@@ -193,7 +192,7 @@ def test_an_integer_in_a_filter_or_period_is_taken_as_text(monkeypatch):
 
 @pytest.mark.parametrize("argument", ["node", "status", "name", "tag", "pool", "since", "until"])
 def test_other_types_in_a_filter_or_period_are_refused(proxmox, argument):
-    for value in (timedelta(hours=3), True, 1.5, ["web"]):
+    for value in (timedelta(hours=3), True, False, 1.5, ["web"], []):
         with pytest.raises(ProxmoxError, match=f"Nothing was sent.*: {argument} must be a string"):
             ProxmoxClient().get_all_machines(**{argument: value})
 
@@ -203,27 +202,26 @@ def test_the_overview_refuses_a_timedelta_with_an_example(proxmox):
         ProxmoxClient().get_overview(since=timedelta(hours=3))
 
 
-@pytest.mark.parametrize("value", ["", False, 0, []])
-def test_a_false_value_is_no_filter_or_period_but_matches_no_node(monkeypatch, value):
+def test_an_empty_string_is_no_filter_or_period_but_matches_no_node(monkeypatch):
     ChangingCluster(healthy_recording()).start(monkeypatch)
     client = ProxmoxClient()
-    result = client.get_all_machines(status=value, name=value, since=value, until=value)
+    result = client.get_all_machines(status="", name="", since="", until="")
     assert (result.total, result.period) == (client.get_all_machines().total, None)
-    assert client.get_all_machines(node=value).machines == []
+    assert client.get_all_machines(node="").machines == []
 
 
 @pytest.mark.parametrize("method", ["get_overview", "get_all_machines", "get_all_storage"])
-def test_a_report_has_its_layout_but_does_not_print_it(start_cluster, method):
+def test_a_report_has_no_layout_in_its_fields(start_cluster, method):
     start_cluster()
     report = getattr(ProxmoxClient(), method)()
     assert "Section(" not in repr(report)
-    assert "_rows=" not in repr(report)
-    assert {"before_rows", "after_rows"} <= asdict(report).keys()
+    model = type(report).__bases__[0]
+    assert list(asdict(report)) == [field.name for field in fields(model)]
 
 
 def test_a_list_without_a_node_has_no_section_on_a_reboot(start_cluster):
     start_cluster()
-    titles = [section.title for section in ProxmoxClient().get_all_machines().after_rows]
+    titles = [section.title for section in ProxmoxClient().get_all_machines().layout.after_rows]
     assert titles == ["Problems", "Load", "Notes", "Not checked"]
 
 

@@ -42,7 +42,7 @@ def build_manifest() -> dict[str, Any]:
         requirement = {"required": True} if default is None else {"default": default}
         form[name.lower()] = entry | requirement
     form["proxmox_token_secret"]["sensitive"] = True
-    form["read_only"] = {
+    form["read_only"] = {  # Claude Desktop saves the user's choice under this key
         "type": "boolean",
         "title": "Read-only",
         "description": "Disable the tools that start, stop and reboot machines.",
@@ -55,7 +55,7 @@ def build_manifest() -> dict[str, Any]:
         "default": False,
     }
     arguments = ["run", "--extra", "tested", "--directory", "${__dirname}", "src/server.py"]
-    arguments += ["--read-only=${user_config.read_only}", "--notes=${user_config.notes}"]
+    arguments += ["--watch-only=${user_config.read_only}", "--notes=${user_config.notes}"]
     tools = asyncio.run(server.mcp.list_tools())
     return {
         "manifest_version": "0.4",

@@ -101,9 +101,8 @@ def test_a_new_server_does_not_touch_the_storage_on_which_pvestatd_hangs(start_h
     host.clock.sleep(seconds)
     for call in CALLS:
         call(new_client())
-    for node in ("pve", "localhost"):
-        with pytest.raises(ProxmoxError, match="The request was not sent"):
-            new_client().get_storage_status(node)
+    with pytest.raises(ProxmoxError, match="The request was not sent"):
+        new_client().get_storage_status("pve")
     assert host.hung == []
     # The storages for guest disks are still read until the report has expired.
     assert bool(host.requests_to(STORAGES)) is (seconds < 300)

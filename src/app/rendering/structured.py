@@ -5,22 +5,9 @@ from typing import Any
 
 from ...models import Machine, Usage
 
-MAX_MACHINES_WITH_ALL_FIELDS = 50  # a longer list omits default values and repeated information
-REQUIRED_MACHINE_FIELDS = (  # programs expect these in every machine of a shorter list
-    "name",
-    "cpu",
-    "cpus",
-    "memory_used",
-    "memory_total",
-    "uptime",
-    "template",
-    "lock",
-    "tags",
-    "live",
-)
+MAX_MACHINES_WITH_ALL_FIELDS = 50  # a longer list omits repeated information
 MACHINE_DEFAULTS = {field.name: field.default for field in fields(Machine)}
 MIN_FULL_COVERAGE = 0.95  # the newest RRD row is up to one step old, so some data is always missing
-REQUIRED_USAGE_FIELDS = ("cpu_average", "cpu_peak")
 # With these limits, the rows of a list with a period fit into one answer.
 MAX_MACHINES_WITH_ALL_PEAK_TIMES = 35  # a longer list has only the CPU peak's time, as text
 MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without its time
@@ -28,14 +15,8 @@ MAX_MACHINES_WITH_ALL_PEAKS = 70  # a longer list has the CPU peak only, without
 
 def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
     """Convert a machine to a dict. Optional fields are omitted if they have the default value."""
-    is_long = list_length > MAX_MACHINES_WITH_ALL_FIELDS
-    required = () if is_long else REQUIRED_MACHINE_FIELDS
-    row = {
-        key: value
-        for key, value in vars(machine).items()
-        if key in required or value != MACHINE_DEFAULTS[key]
-    }
-    if is_long:
+    row = {key: value for key, value in vars(machine).items() if value != MACHINE_DEFAULTS[key]}
+    if list_length > MAX_MACHINES_WITH_ALL_FIELDS:
         for key in _find_redundant_fields(machine):
             row.pop(key, None)
     if machine.usage:
@@ -60,11 +41,7 @@ def _to_usage_row(usage: Usage, list_length: int) -> dict[str, Any]:
 
     If the result has many machines, most peak values and peak times are omitted too.
     """
-    row = {
-        key: value
-        for key, value in vars(usage).items()
-        if value is not None or key in REQUIRED_USAGE_FIELDS
-    }
+    row = {key: value for key, value in vars(usage).items() if value is not None}
     if list_length <= MAX_MACHINES_WITH_ALL_PEAK_TIMES:
         return row
     if usage.coverage >= MIN_FULL_COVERAGE:

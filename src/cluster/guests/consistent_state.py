@@ -55,7 +55,7 @@ def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
     """Whether a machine is locked, halted, stopped or just restarted, and no task says why."""
     if machine.task or history.is_empty:
         return False
-    if machine.lock_without_task or machine.trouble:
+    if machine.lock_without_task or machine.is_halted:
         return True
     if not history.indexes or (machine.uptime or 0) > MINUTE:
         return False

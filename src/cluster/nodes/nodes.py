@@ -8,7 +8,8 @@ from collections.abc import Collection
 
 from ...models import Node
 from ...text.sanitize import sanitize
-from ...transport.endpoint import LIST_TIMEOUT, NO_GAP, PROBE_TIMEOUT, Endpoint
+from ...transport.deadlines import LIST_TIMEOUT
+from ...transport.endpoint import NO_GAP, PROBE_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
 from ...transport.errors import WithheldError, is_timeout
 from ...transport.reader import ClusterReader

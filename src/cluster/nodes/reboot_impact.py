@@ -119,7 +119,7 @@ def fetch_reboot_predictions(
         onboot = config.starts_at_boot if config else None
         obstacle = _fetch_obstacle(reader, machine, config, trouble) if config else None
         unknowns = list(_iter_unknowns(machine, config, trouble)) if config and machine.runs else []
-        if machine.trouble:
+        if machine.is_halted:
             yield Prediction(RebootOutcome.LOSES_POWER, machine)
         if onboot and is_locked_at_boot(machine):
             yield Prediction(RebootOutcome.IS_LOCKED, machine)

@@ -11,11 +11,50 @@ from ...text.names import format_names_or_count, join_machine_labels
 from .quorum import FORCED_QUORUM_WARNING
 
 PAUSED_STATES = ("paused", "suspended")  # set by a person, or temporarily by a task
+# The QEMU states in which a VM has a process, but its guest does not run. Like the HA states below,
+# they are explained in whole sentences that can follow "VM 100 (web) is paused."
+QEMU_STATE_TEXTS = {
+    "paused": "The guest stays paused until it is resumed in Proxmox.",
+    "suspended": "The guest is asleep. Resuming it in Proxmox wakes it up.",
+    "prelaunch": (
+        "The guest has not booted, as during the backup of a stopped VM. It boots when resumed."
+    ),
+    "io-error": (
+        "QEMU froze the guest because its storage is full or has failed. Free up space or repair "
+        "the storage, then run qm resume with the VM's ID on its node. A reboot will not help, and "
+        "stopping or resetting the VM loses its unwritten data."
+    ),
+    "internal-error": "QEMU has failed and cannot resume the guest. Force it off, then start it.",
+    "guest-panicked": "The guest's operating system has crashed. Force it off, then start it.",
+    "watchdog": "The watchdog paused the guest because it hung.",
+    "shutdown": "The guest has shut down, but its QEMU process is still running.",
+    "postmigrate": (
+        "A migration was aborted in its last step. Do not restart the guest: run qm resume on its "
+        "node, which loses no data."
+    ),
+}
+OTHER_QEMU_STATE_TEXT = (
+    "The guest is not running. Resuming it with qm resume on its node loses no data."
+)
+HA_STATES = {
+    "error": (
+        "HA ignores the guest until the cause is fixed and its HA state is set to disabled, which "
+        "also stops it. After that, set the state to started if the guest should run."
+    ),
+    "recovery": "A guest in this state is down until HA finds a node that its rules allow.",
+    "fence": "A guest in this state is down until HA has fenced its node and moved it elsewhere.",
+    "queued": "HA normally processes a queued guest within seconds.",
+}
 
 
 def format_qemu_state(status: str) -> str:
     """Format a QEMU state to complete "The VM is ...". Examples: "paused", "in state io-error"."""
     return status if status in PAUSED_STATES else f"in state {status}"
+
+
+def describe_qemu_state(status: str) -> str:
+    """Say what the state of a halted VM means, and what to do."""
+    return QEMU_STATE_TEXTS.get(status, OTHER_QEMU_STATE_TEXT)
 
 
 def describe_migrated_copies(*machines: Machine) -> str:

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 from ...cluster.history.boots import probe_booting, probe_shutting_down
 from ...cluster.nodes.nodes import fetch_nodes_in_maintenance, probe_unreachable
 from ...cluster.nodes.stale_replicas import fetch_stale_replicas
-from ...models import HA_STATES
 from ...text.formatting import (
     format_command_advice,
     format_duration,
@@ -20,6 +19,7 @@ from ...transport.quorum import OLD_TIMESTAMP_MARKER
 from ...transport.reader import ClusterReader
 from ...transport.time_zone import NODE_TIME
 from ...transport.values import parse_bool, parse_int
+from ..explanations.machines import HA_STATES
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.

@@ -6,16 +6,18 @@ from ...cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ...cluster.guests.machines import CREATION_LOCKS
 from ...cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ...cluster.tasks.task_lists import CLUSTER_TASKS
-from ...models import BROKEN, FULL, HA_STATES, FileSystem, Machine
+from ...models import BROKEN, FULL, FileSystem, Machine
 from ...text.formatting import format_percent, group_by, inflect
 from ...text.names import describe_shared_problem, join_machine_labels
 from ...text.sanitize import quote
 from ...transport.endpoints import PERMISSIONS, RESOURCES
 from ...transport.reader import ClusterReader
 from ..explanations.machines import (
+    HA_STATES,
     PAUSED_STATES,
     build_orphaned_machines_error,
     describe_migrated_copies,
+    describe_qemu_state,
     format_qemu_state,
     format_unlock_advice,
 )
@@ -57,14 +59,15 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         machine
         for machine in context.fetch_machines()
         # A task can cause an abnormal state. For example, a backup starts the QEMU of a stopped VM.
-        if machine.trouble and (machine.status in BROKEN or _probe_no_task_running(reader, machine))
+        if machine.is_halted
+        and (machine.status in BROKEN or _probe_no_task_running(reader, machine))
     ]
     groups = group_by(abnormal, lambda m: (m.status, storages_by_id.get(m.vm_id)))
     for (status, storages), group in groups.items():
         disks = f", with disks on {storages}" if storages else ""
         labels = join_machine_labels(group)
         verb = inflect(group, "is", "are")
-        text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {group[0].trouble}"
+        text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {describe_qemu_state(status)}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield Finding(severity, text)
 

@@ -74,7 +74,7 @@ def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: Usag
     if not summary.running_seconds:
         return False
     pauses = fetch_possible_pauses(history, get_lifetime(history, machine))
-    return bool(machine.trouble) or any(
+    return machine.is_halted or any(
         summary.span.overlap(*pause.span) and not _probe_step_of_backup(history, machine, pause)
         for pause in pauses
     )

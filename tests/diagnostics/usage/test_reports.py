@@ -201,7 +201,7 @@ def test_the_structured_content_has_the_period_the_usage_and_the_peaks(call_and_
     assert result.data["period"]["resolution"] == MINUTE
     (peak,) = result.data["peaks"]
     assert peak in result.text
-    assert result.data["notes"][1].startswith("This answer covers")
+    assert result.data["notes"][0].startswith("This answer covers")
 
 
 def test_the_timeline_has_only_the_tasks_that_overlap_the_period(call_and_track):
@@ -277,10 +277,8 @@ def test_peaks_are_unknown_if_the_request_for_rrd_maxima_fails(call_and_track):
         "/nodes/pve1/qemu/100/rrddata?cf=MAX&timeframe=week", None, 500, "failed"
     )
     result = call_and_track("list_machines", averages, failure, name="web", since="7d")
-    assert (
-        get_machine_usage(result, 100)["cpu_average"],
-        get_machine_usage(result, 100)["cpu_peak"],
-    ) == (0.01, None)
+    assert get_machine_usage(result, 100)["cpu_average"] == 0.01
+    assert "cpu_peak" not in get_machine_usage(result, 100)
     assert "usage peaks on pve1" in result.text
 
 
