@@ -3,21 +3,21 @@
 import json
 from pathlib import Path
 
-MAX_FILE_MIB = 1  # a bundle of all public CAs has about 0.25 MiB
+MAX_FILE_BYTES = 1 << 20  # a bundle of all public CAs has about a quarter of that
+TOO_LARGE = f"is larger than the limit of {MAX_FILE_BYTES >> 20} MiB"
 UNDECODED = "\N{REPLACEMENT CHARACTER}"
 
 
 class FileTooLargeError(ValueError):
-    """A file has more than MAX_FILE_MIB."""
+    """A file has more than MAX_FILE_BYTES."""
 
 
 def read_small_file(path: Path) -> bytes:
     """Raises OSError if the file cannot be read, and FileTooLargeError."""
-    limit = MAX_FILE_MIB << 20
     with path.open("rb") as file:
-        content = file.read(limit + 1)
-    if len(content) > limit:
-        raise FileTooLargeError(f"is larger than the limit of {MAX_FILE_MIB} MiB")
+        content = file.read(MAX_FILE_BYTES + 1)
+    if len(content) > MAX_FILE_BYTES:
+        raise FileTooLargeError(TOO_LARGE)
     return content
 
 

@@ -6,7 +6,7 @@ sends; they are not validated. Proxmox omits most fields that it has no value fo
 
 from typing import TypedDict
 
-from .endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Endpoint
+from .endpoint import PROBE_TIMEOUT, Endpoint
 from .values import Flag, Number
 
 Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, otherwise 0
@@ -82,25 +82,6 @@ class ClusterStatusRow(TypedDict, total=False):
     ip: str  # where other nodes forward API requests to; corosync may use another address
 
 
-class ReplicationJob(TypedDict, total=False):
-    """A replication job, from /cluster/replication or from nodes/{node}/replication.
-
-    Only the node's response includes `error`, `pid` and the times.
-    """
-
-    id: str
-    guest: Number
-    target: str
-    disable: Flag
-    error: str
-    fail_count: Number  # since the last successful sync
-    last_sync: Number  # 0 after a failover too, because the state stays on the old node
-    last_try: Number  # when the last sync began, even if it is still running
-    next_sync: Number  # the first scheduled time after `last_try`, so in 1970 for a new job
-    pid: Number  # only while a sync is running
-    remove_job: str
-
-
 HaStatusRow = TypedDict(
     "HaStatusRow",
     {
@@ -128,7 +109,4 @@ CLUSTER_STATUS: Endpoint[list[ClusterStatusRow]] = Endpoint("cluster/status", "q
 HA_STATUS: Endpoint[list[HaStatusRow]] = Endpoint("cluster/ha/status/current", "HA status")
 NODE_STATUS: Endpoint[NodeStatus] = Endpoint(
     "nodes/{node}/status", "live node metrics", PROBE_TIMEOUT
-)
-REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
-    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
 )

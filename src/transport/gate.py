@@ -161,13 +161,14 @@ class Gate:
             return get(path)
         if is_disk_list(path):
             self._rule_out_smartctl(path, get)
-        self._rule_out_hang_on_lvm(path, get)
+        follows_scan = self._wait_briefly_for_scan(path, get)
         while True:
             with self._lock:
                 blockers = self._find_current_blockers(path)
                 pending = {blocker.path: blocker for blocker in blockers if not blocker.is_lost}
                 request = pending.get(path) if blockers else self._start(path, get)
             if request:
+                request.follows_scan |= follows_scan
                 return request.response.result()
             if not pending:
                 raise _build_error(path, blockers)
@@ -179,6 +180,12 @@ class Gate:
             blockers = self._find_current_blockers(path)
         is_sent = any(b.path == path and b.evidence is Evidence.NONE for b in blockers)
         return _build_error(path, blockers) if blockers and not is_sent else None
+
+    def find_start_after_scan(self, path: str) -> float:
+        """Return when a pending request was sent if a slow scan has held it up, or else 0."""
+        with self._lock:
+            requests = self._last_two.get(path, ())
+            return next((r.sent for r in requests if r.follows_scan and r.is_pending), 0.0)
 
     def find_last_finished(self, path: str) -> GatedRequest | None:
         with self._lock:
@@ -203,15 +210,17 @@ class Gate:
                 for request in lost:
                     request.commands.clear()
 
-    def _rule_out_hang_on_lvm(self, path: str, get: Callable[[str], Any]) -> None:
-        """Let a storage list pass an unanswered scan if the node's package has the LVM timeout."""
+    def _wait_briefly_for_scan(self, path: str, get: Callable[[str], Any]) -> bool:
+        """Return whether a storage list has to follow a scan of LVM that is unusually slow."""
         with self._lock:
             scans = self._find_scans_in_way(path)
         if scans:
             wait([scan.response for scan in scans], USUAL_SCAN_SECONDS)
         node = parse_node_from_path(path)
-        if not all(scan.is_answered for scan in scans) and probe_package_has_lvm_timeout(node, get):
-            self._lvm_can_hang_list[node] = False
+        if all(scan.is_answered for scan in scans):
+            return False
+        self._lvm_can_hang_list[node] = not probe_package_has_lvm_timeout(node, get)
+        return self._lvm_can_hang_list[node]
 
     def _find_current_blockers(self, path: str) -> list[GatedRequest]:
         """Needs the lock."""
@@ -224,7 +233,7 @@ class Gate:
         if not (is_list_with_lvm(path) and self._lvm_can_hang_list.get(node)):
             return []
         scans = [request for request in self._update(node) if is_lvm_scan(request.path)]
-        return [scan for scan in scans if scan.evidence is Evidence.NONE]
+        return [s for s in scans if s.evidence is Evidence.NONE and not is_dropped(s.error)]
 
     def _start(self, path: str, get: Callable[[str], Any]) -> GatedRequest:
         sent = time.monotonic()

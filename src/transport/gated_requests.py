@@ -56,6 +56,7 @@ class GatedRequest:
         sent: The time on the monotonic clock.
         commands: Those of its commands that it may still be running.
         has_common_cause: It seems to have been lost for the same reason as an unrelated request.
+        follows_scan: It is a storage list that had to wait for a slow scan of LVM.
     """
 
     path: str
@@ -65,6 +66,7 @@ class GatedRequest:
     duration: float = 0.0
     evidence: Evidence = Evidence.NONE
     has_common_cause: bool = False
+    follows_scan: bool = False
 
     def record_end(self, moment: float) -> None:
         self.duration = moment - self.sent

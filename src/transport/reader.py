@@ -177,10 +177,12 @@ class ClusterReader:
         endpoint = endpoint.for_node(node)
         if self._needs_offline_node(endpoint):
             return None
-        request, start, deadline, _ = self._start_request(endpoint)
+        request, start, deadline, _ = pending = self._start_request(endpoint)
         response = request.response
         if not response.done():
             wait_for_all([response], max(min(start + timeout, deadline) - time.monotonic(), 0))
+        if self._discard_if_cancelled_by_other(endpoint, pending):
+            return self.peek(endpoint, timeout=timeout)
         return cast(T, response.result()) if is_answered(response) else None
 
     def has_requested(self, endpoint: Endpoint[Any], node: str = "") -> bool:
@@ -294,14 +296,31 @@ class ClusterReader:
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
         pending = self._start_request(endpoint)
-        timeout = pending.deadline - time.monotonic()
-        result: T | ProxmoxError = wait_for_result(pending.request.response, timeout)
-        if isinstance(result, CallCancelledError) and not self.api.is_cancelled():
-            with self._lock:  # this call had shared the request of another, so it sends its own
-                if self._requests.get(endpoint.key) is pending:
-                    del self._requests[endpoint.key]
+        response = pending.request.response
+        deadline = pending.deadline
+        if not response.done():
+            wait_for_all([response], max(deadline - time.monotonic(), 0))
+            # A list that has waited for a scan still needs its time, as to find that a NAS is off.
+            sent = self.api.gate.find_start_after_scan(endpoint.path)
+            if pending.start < sent < deadline:
+                deadline = min(deadline + sent - pending.start, self.api.deadline)
+        result: T | ProxmoxError = wait_for_result(response, deadline - time.monotonic())
+        if self._discard_if_cancelled_by_other(endpoint, pending):
             return self._wait_for_response(endpoint)
         return result
+
+    def _discard_if_cancelled_by_other(
+        self, endpoint: Endpoint[Any], pending: PendingRequest
+    ) -> bool:
+        """Forget a request that was shared with a call whose cancellation has kept it unsent."""
+        response = pending.request.response
+        error = response.exception() if response.done() and not response.cancelled() else None
+        if not isinstance(error, CallCancelledError) or self.api.is_cancelled():
+            return False
+        with self._lock:
+            if self._requests.get(endpoint.key) is pending:
+                del self._requests[endpoint.key]
+        return True
 
 
 def send_by_deadline(api: Api, send: Callable[[], T]) -> T:

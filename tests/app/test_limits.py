@@ -14,6 +14,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
 from tests.support.mcp_client import call_tool
+from tests.support.mock_proxmox import ENVIRON
 from tests.support.outcomes import Outcome
 from tests.support.process import wait_for
 
@@ -167,3 +168,25 @@ def test_an_added_tool_can_have_plain_types():
         return await mcp.call_tool("add", {"first": 1, "others": [2, 0.5]})
 
     assert asyncio.run(run()).structured_content == {"result": 3.5}
+
+
+def test_a_list_that_has_returned_does_not_cancel_its_background_requests(proxmox):
+    """Sleeping disks can take longer than a list waits, and the next call uses the response."""
+    proxmox.add_node("pve1")
+    flags = []
+
+    def call(client, cancelled):
+        flags.append(cancelled)
+        return client.get_all_storage()
+
+    asyncio.run(calls.run_list_tool(call))
+    assert [cancelled() for cancelled in flags] == [False]
+
+
+def test_another_programs_huge_env_file_is_ignored(tmp_path, monkeypatch):
+    project = tmp_path / "project"
+    project.mkdir()
+    monkeypatch.setattr("src.settings.PROJECT", project)
+    (project / ".env").write_text("\n".join(map("=".join, ENVIRON.items())))
+    (tmp_path / ".env").write_bytes(bytes(2 << 20))
+    assert Settings.read().user == ENVIRON["PROXMOX_USER"]

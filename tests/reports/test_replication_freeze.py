@@ -78,3 +78,4 @@ def test_the_status_is_read_anew(monkeypatch):
     assert client.get_all_machines(name="100")[0].addresses
     cluster.change_to(healthy_recording(job, *STATES["running"][0]))
     assert not client.get_all_machines(name="100")[0].addresses
+    assert len(cluster.requests_to(STATUS)) == 2

@@ -150,7 +150,7 @@ def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
 
 def _parse_command(command: str) -> BackupJobRow:
     """Parse which machines a vzdump command line selects."""
-    options = dict(re.findall(r"--([\w-]+) (\S+)", command))
+    options = dict(re.findall(r"(?<!\S)--([\w-]+) (\S+)", command))
     return {
         "vmid": command.partition("--")[0].removeprefix("vzdump").strip(),
         "pool": options.get("pool", ""),

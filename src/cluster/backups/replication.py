@@ -4,24 +4,18 @@ from collections.abc import Collection
 
 from ...models import Machine
 from ...text.times import DAY, HOUR
-from ...transport.cache import Ttl
-from ...transport.endpoint import Endpoint
-from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool, parse_int, parse_rows
+from ...transport.values import parse_int
 from ..guests.config import GuestConfig, Volume
+from ..guests.replication_jobs import (
+    REPLICATION_JOBS,
+    REPLICATION_STATUS,
+    ReplicationJob,
+    is_disabled,
+)
 from ..storage.storages import fetch_node_storages
 
-# To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
-# Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.
-REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
-    "nodes/{node}/replication",
-    "replication",
-    timeout=5.0,
-    cache_ttl=Ttl.REPLICATION_STATUS,
-    shows_problem=lambda jobs: any(map(is_failing, parse_rows(jobs))),
-)
 QUICK_RETRIES = 3
 MAX_AGE_AT_RETRY = DAY + 4 * HOUR  # of a nightly job's replica
 
@@ -32,14 +26,6 @@ def parse_vm_id(job: ReplicationJob) -> int:
 
 def parse_last_sync(job: ReplicationJob) -> int:
     return parse_int(job.get("last_sync")) or 0
-
-
-def is_disabled(job: ReplicationJob) -> bool:
-    return parse_bool(job.get("disable"))
-
-
-def is_failing(job: ReplicationJob) -> bool:
-    return bool(job.get("error")) and not is_disabled(job)
 
 
 def has_retries_left(job: ReplicationJob, now: float) -> bool:

@@ -8,21 +8,19 @@ that of a live clone, or if a backup, a snapshot or "Schedule now" begins after 
 """
 
 from collections.abc import Collection
+from dataclasses import replace
 
 from ...models import Machine, ProxmoxError
-from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.errors import is_unsupported
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_bool, parse_int, parse_rows
+from ...transport.values import parse_int, parse_rows
+from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob, is_disabled
 
 FREEZING_LOCKS = ("backup", "snapshot")
 SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can respond late
-# The health checks cache this path for minutes. The parser gives this endpoint a key of its own.
-LIVE_REPLICATION_STATUS: Endpoint[list[ReplicationJob]] = Endpoint(
-    "nodes/{node}/replication", NO_GAP, DETAIL_TIMEOUT, parse=parse_rows
-)
+# The parser gives this endpoint a key of its own, for a call that has a cached status already.
+LIVE_REPLICATION_STATUS = replace(REPLICATION_STATUS, cache_ttl=0, parse=parse_rows)
 NOT_REQUESTED = "so its addresses and disk usage are not requested"
 SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT_REQUESTED} now"
 SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
@@ -55,8 +53,7 @@ def _fetch_replication_risks(reader: ClusterReader, vms: list[Machine]) -> dict[
     # Without quorum, a request for the status would occupy a worker for 10 s, and then fail.
     if not replicated or fetch_quorum(reader)[1] is False:
         return {vm.vm_id: SYNC_IS_UNKNOWN for vm in replicated}
-    nodes = sorted({vm.node for vm in replicated})
-    rows = [job for _, job in reader.fetch_node_rows(LIVE_REPLICATION_STATUS, nodes)]
+    rows = _fetch_new_statuses(reader, sorted({vm.node for vm in replicated}))
     known_ids = {parse_int(job.get("guest")) for job in rows}
     near_ids = {
         parse_int(job.get("guest")) for job in _select_enabled(rows) if _is_near(job, reader.now)
@@ -68,8 +65,21 @@ def _fetch_replication_risks(reader: ClusterReader, vms: list[Machine]) -> dict[
     }
 
 
+def _fetch_new_statuses(reader: ClusterReader, nodes: list[str]) -> list[ReplicationJob]:
+    """Share the health checks' request if it is new, because each takes a cluster-wide lock."""
+    endpoints = []
+    for node in nodes:
+        is_cached = reader.get_cache_age(REPLICATION_STATUS, node) is not None
+        endpoints.append(
+            (LIVE_REPLICATION_STATUS if is_cached else REPLICATION_STATUS).for_node(node)
+        )
+    reader.prefetch(*endpoints)
+    # Unlike `fetch`, `peek` lets no old response stand in after a timeout.
+    return [job for e in endpoints for job in parse_rows(reader.peek(e, timeout=e.timeout))]
+
+
 def _select_enabled(jobs: list[ReplicationJob]) -> list[ReplicationJob]:
-    return [job for job in jobs if not parse_bool(job.get("disable"))]
+    return [job for job in jobs if not is_disabled(job)]
 
 
 def _is_near(job: ReplicationJob, now: float) -> bool:

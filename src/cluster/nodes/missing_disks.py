@@ -18,7 +18,6 @@ from typing import NamedTuple
 
 from ...models import Machine, Storage
 from ...text.formatting import group_by
-from ...transport.endpoints import REPLICATION_JOBS
 from ...transport.reader import ClusterReader
 from ..backups.included_volumes import fetch_listed_storages
 from ..backups.replication import fetch_nodes_with_replica
@@ -29,6 +28,7 @@ from ..guests.config_search import (
     fetch_first_configs,
     record_unchecked_guests,
 )
+from ..guests.replication_jobs import REPLICATION_JOBS
 from ..storage.storages import fetch_node_storages
 from .ha_rules import fetch_ha_targets, probe_ha_rules_known
 from .nodes import probe_unreachable

@@ -7,17 +7,16 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from ...models import Machine
-from ...transport.endpoints import ReplicationJob
 from ...transport.reader import ClusterReader
 from ..backups.replication import (
     fetch_enabled_jobs,
     fetch_job_statuses,
     fetch_jobs,
-    is_failing,
     is_overdue,
     parse_last_sync,
     parse_vm_id,
 )
+from ..guests.replication_jobs import ReplicationJob, is_failing
 from .ha_rules import fetch_ha_targets
 from .reboot_impact import probe_ha_ignores_machines
 

@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 
+from ...cluster.guests.replication_jobs import REPLICATION_JOBS
 from ...cluster.nodes.missing_disks import MissingDisk, fetch_missing_disks
 from ...text.formatting import group_by, inflect, join_present, join_truncated
 from ...text.guide import cite_guide
 from ...text.names import format_names_or_ids
 from ...text.sanitize import quote
-from ...transport.endpoints import NODE_STATUS, REPLICATION_JOBS
+from ...transport.endpoints import NODE_STATUS
 from .base import Finding, Rule, RuleContext, Severity, Topic
 
 PROBLEM = "After a node failure, HA may move a guest to a node where it cannot start"

@@ -10,13 +10,13 @@ from ...cluster.backups.replication import (
     parse_last_sync,
     parse_vm_id,
 )
+from ...cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
 from ...cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
 from ...cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ...text.formatting import format_duration, group_by, inflect, join_present, join_truncated
 from ...text.names import format_names_or_ids
 from ...text.sanitize import quote, sanitize
 from ...text.times import DAY, HOUR
-from ...transport.endpoints import REPLICATION_JOBS, ReplicationJob
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from ..explanations.replication import explain_last_sync

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.dead_mount import CALLS
+from tests.support.dead_mount import CALLS, DROPPED
 from tests.support.faults import delay_response
 from tests.support.faulty_host import start_faulty_host
 from tests.support.overrides import set_response, set_storage
@@ -265,3 +265,21 @@ def test_a_plain_list_scans_lvm_only_on_a_node_with_an_lvm_storage(start_host, h
     host, client = start_host(has_lvm=has_lvm)
     client.get_all_machines()
     assert has_scanned_lvm(host) is has_lvm
+
+
+def lose_nas(seconds):
+    return set_storage("nas", active=0), delay_response("/nodes/pve/storage", seconds)
+
+
+@pytest.mark.parametrize("scan_seconds", [4, 8])
+def test_a_slow_scan_does_not_use_up_the_time_of_the_storage_list(start_host, scan_seconds):
+    _, client = start_host(delay_response(THIN_POOLS, scan_seconds), *lose_nas(6))
+    problems = " ".join(client.get_overview().attention)
+    assert 'Storage "nas" (nfs) is inactive' in problems
+    assert "hanging" not in problems
+
+
+def test_a_scan_whose_connection_broke_does_not_withhold_the_storage_list(start_host):
+    host, client = start_host(*lose_nas(0))
+    host.lose("/disks/lvmthin", DROPPED)
+    assert 'Storage "nas" (nfs) is inactive' in " ".join(client.get_overview().attention)
