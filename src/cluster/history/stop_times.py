@@ -123,49 +123,38 @@ def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
 
 
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
-    _, run, backups, backups_known_since = query
+    run = query.run
     time = 0
     earliest = measured_until = run.start
     short_run_end = window.short_run_end
     begins_after_metrics = False
     stopped_at = unmeasured_at = math.inf
     for stretch in stretches:
-        # Only the rows that lie within the run count: the others may show another run.
-        step = stretch.step
-        start = max(stretch.start, int(run.start + (stretch.start - run.start) % step))
-        end = min(stretch.end, int(run.end - (run.end - stretch.start) % step))
-        # A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
-        # RRDtool writes a row at the next update, so a node that is still off lacks its last.
-        margin = step if step > MINUTE or stretch is stretches[-1] else step / 2
+        start, end = _clip_to_run(stretch, run)
+        margin = _choose_margin(stretch, stretches)
         if run.start_task and stretch.start < run.start <= min(stretch.end, end):
             time = start  # the machine ran at the start, even if too briefly for a row
-            if stretch.is_running is None:
-                measured_until = stretch.start - margin
-                gap_start = 0 if stretch is stretches[0] else stretch.start  # 0: before the data
-                begins_after_metrics = run.start > gap_start + margin + RRD_TOLERANCE
-            else:
-                measured_until = start - step
+            is_gap = stretch.is_running is None
+            measured_until = stretch.start - margin if is_gap else start - stretch.step
+            begins_after_metrics = _begins_in_gap(run, stretch, stretches)
         if start >= end:
             continue
-        was_off = stopped_at < math.inf or not time
-        is_backup = was_off and all(
-            any(backup.overlaps(row_start, row_start + step) for backup in backups)
-            for row_start in range(start, end, step)
-        )
-        is_short = stretch.end - stretch.start < MIN_CERTAIN_RUN
-        may_be_backup = was_off and is_short and end < backups_known_since
-        is_filled_gap = stopped_at < math.inf and start > run.end - RRD_TOLERANCE
-        if stretch.is_running and not (is_backup or may_be_backup or is_filled_gap):
-            time = end
-            earliest = measured_until = end - margin
-            begins_after_metrics = False
-            stopped_at = unmeasured_at = math.inf
-        elif stretch.is_running is None:
+        has_stopped = stopped_at < math.inf
+        was_off = has_stopped or not time
+        may_be_backup = was_off and _may_be_forgotten_backup(stretch, query)
+        is_backup = may_be_backup or (was_off and _is_during_backups(stretch, query))
+        is_filled_gap = has_stopped and start > run.end - RRD_TOLERANCE
+        if stretch.is_running is None:
             unmeasured_at = min(unmeasured_at, start + margin)
         elif not stretch.is_running:
             stopped_at = min(stopped_at, start + margin)
         elif may_be_backup:
             short_run_end = max(short_run_end, end)
+        elif not (is_backup or is_filled_gap):
+            time = end
+            earliest = measured_until = end - margin
+            begins_after_metrics = False
+            stopped_at = unmeasured_at = math.inf
     latest = min(window.latest, stopped_at)
     metrics_end = min(latest, unmeasured_at) if time else latest
     return StopWindow(
@@ -173,15 +162,55 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         min(earliest, latest),
         latest,
         metrics_end,
-        covers_start=window.covers_start or any(_covers(s, run.start) for s in stretches),
+        covers_start=window.covers_start or _covers(stretches, run.start),
         short_run_end=short_run_end,
         measured_until=measured_until,
         begins_after_metrics=begins_after_metrics,
     )
 
 
-def _covers(stretch: Stretch, time: float) -> bool:
-    """Whether a stretch has the first whole row after a time. Earlier rows may be empty."""
-    if stretch.is_running is None or stretch.step > MAX_CONCLUSIVE_STEP:
+def _clip_to_run(stretch: Stretch, run: Run) -> tuple[int, int]:
+    """Return the start and end of a stretch's rows within a run. Others may show another run."""
+    start = int(run.start + (stretch.start - run.start) % stretch.step)
+    end = int(run.end - (run.end - stretch.start) % stretch.step)
+    return max(stretch.start, start), min(stretch.end, end)
+
+
+def _choose_margin(stretch: Stretch, stretches: list[Stretch]) -> float:
+    """Return how far a change of state can be from the edge of a stretch.
+
+    A row shows a run that fills half of it. But a coarse row can hide a gap or a backup, and
+    RRDtool writes a row at the next update, so a node that is still off lacks its last.
+    """
+    return stretch.step if stretch.step > MINUTE or stretch is stretches[-1] else stretch.step / 2
+
+
+def _begins_in_gap(run: Run, stretch: Stretch, stretches: list[Stretch]) -> bool:
+    """Whether the stretch in which a run begins is a gap that began well before the run."""
+    if stretch.is_running is not None:
         return False
-    return stretch.start <= time + stretch.step + RRD_TOLERANCE and stretch.end > time
+    if stretch is stretches[0]:  # the gap began before the data
+        return True
+    return run.start > stretch.start + _choose_margin(stretch, stretches) + RRD_TOLERANCE
+
+
+def _may_be_forgotten_backup(stretch: Stretch, query: StopQuery) -> bool:
+    _, end = _clip_to_run(stretch, query.run)
+    return stretch.end - stretch.start < MIN_CERTAIN_RUN and end < query.backups_known_since
+
+
+def _is_during_backups(stretch: Stretch, query: StopQuery) -> bool:
+    start, end = _clip_to_run(stretch, query.run)
+    return all(
+        any(backup.overlaps(row_start, row_start + stretch.step) for backup in query.backups)
+        for row_start in range(start, end, stretch.step)
+    )
+
+
+def _covers(stretches: list[Stretch], time: float) -> bool:
+    """Whether the data has the first whole row after a time. Earlier rows may be empty."""
+    return any(
+        stretch.start <= time + stretch.step + RRD_TOLERANCE and stretch.end > time
+        for stretch in stretches
+        if stretch.is_running is not None and stretch.step <= MAX_CONCLUSIVE_STEP
+    )
