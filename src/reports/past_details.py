@@ -26,7 +26,7 @@ from ..diagnostics.explanations.stops import explain_stop, format_stop_uncertain
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import join_present, join_truncated
-from ..text.times import DAY
+from ..text.times import DAY, TimeFormatter
 from ..transport.values import parse_text
 from .selection import Details, Selection
 
@@ -73,9 +73,17 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
     )
     details.update(machine, stopped_by=cause or None)
     if stop.time and not (stop.window and stop.window.may_have_run_later):
-        when = reader.fetch_time_formatter().format_with_age(stop.time)
-        stop_time = f"about {when}{format_stop_uncertainty(stop)}" if stop.window else when
+        stop_time = _format_stop_time(stop, reader.fetch_time_formatter())
         details.update(machine, off_since=stop.time, off_since_time=stop_time)
+
+
+def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
+    """Format a time that can follow "since"."""
+    if not stop.window:
+        return times.format_with_age(stop.time)
+    if stop.time_range:
+        return f"some time {times.format_when(*stop.time_range)}{format_stop_uncertainty(stop)}"
+    return f"about {times.format_with_age(stop.time)}{format_stop_uncertainty(stop)}"
 
 
 def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> None:

@@ -80,15 +80,23 @@ def ha_api() -> Api:
 def cut_off_api() -> Api:
     """Provide a cluster in which pve2 lost contact at 04:00, and was reset at 08:00.
 
-    VM 100 (web-00) ran on pve2 until the reset, and stayed off.
+    pve2 ran a task from 05:00 to 06:00. VM 100 (web-00) ran on pve2 until the reset, and stayed
+    off. VM 101 (db-01) ran on pve1 until 06:00.
     """
     nodes = {name: Node(name) for name in ("pve1", "pve2", "pve3")}
     sim = Simulation(History(9, MIDNIGHT - 2 * DAY, NOW, nodes), Random(1))
     for node in nodes.values():
         node_actions.boot(sim, node)
     guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True).onboot = False
+    other = guest_actions.create(sim, "pve1", "bob@pve", "qemu", starts=True)
     sim.time = MIDNIGHT + 4 * HOUR
     node_actions.lose_contact_until_reset(sim, nodes["pve2"], 4 * HOUR)
+    sim.time += HOUR
+    task = sim.begin_task("pve2", "aptupdate", "", "root@pam")
+    sim.time += HOUR
+    sim.end_task(task)
+    guest_actions.stop(sim, other, "bob@pve")
+    guest_actions.destroy(sim, other, "bob@pve")
     sim.run_until(NOW)
     return Api(sim.history)
 
@@ -110,7 +118,7 @@ def silent_node(times: str) -> Row:
 def event(hour: int, text: str, until: int = 0, **fields: object) -> Row:
     time, end = MIDNIGHT + hour * HOUR, MIDNIGHT + (until or hour) * HOUR + 60
     row = {"time": time, "end_time": end, "user": None, "vm_ids": [100, 101], "succeeded": None}
-    return {"timeline": [row | fields | {"text": f"{hour:02}:00 {text}."}]}
+    return {"timeline": [row | {"node": "pve1"} | fields | {"text": f"{hour:02}:00 {text}."}]}
 
 
 PEAK = "pve1: CPU 91% from 01:00 to 02:00 (1 h)."
@@ -179,35 +187,39 @@ TRUE_AND_FALSE_UNDER_HA = {
     ],
     "time of a crash": [event(hour, "pve1 went down without a shutdown") for hour in (7, 8)],
 }
-LOST = "pve2 went down or lost contact without a shutdown"
-ON_PVE2 = {"name": "web-00", "node": "pve2"}
+ENDED = "the metrics of pve2 ended"
+STILL_RAN = f"{ENDED}, but the node still ran"
 WITH_NODE_OR_IN_GAP = "went down with the node, or while the node reported no metrics"
+
+
+def stopped_in_gap(hour: int, times: str) -> Row:
+    off_since = MIDNIGHT + hour * HOUR
+    return machine(name="web-00", node="pve2", off_since=off_since, off_since_time=times)
+
+
 TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
-    "crash": [event(4, text) for text in (LOST, "pve2 went down without a shutdown")],
-    "early loss": [event(hour, LOST) for hour in (4, 3)],
-    "late loss": [event(hour, LOST) for hour in (4, 6)],
-    "stop": [
-        event(4, f"{LOST}; {WEB} stopped {when}")
-        for when in ("at about 04:00 or later", "then or just before")
-    ],
-    "early stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 3)],
-    "late stop": [event(4, f"{LOST}; {WEB} stopped at about 0{h}:00 or later") for h in (4, 9)],
+    "crash": [event(4, text) for text in (ENDED, "pve2 went down without a shutdown")],
+    "early end": [event(hour, ENDED) for hour in (4, 3)],
+    "late end": [event(hour, f"{ENDED}, as after a lost network") for hour in (4, 8)],
+    "node": [event(4, f"the metrics of {node} ended") for node in ("pve2", "pve2, pve3")],
+    "guest": [event(4, f"the metrics of pve2 and of its guest {vm} ended") for vm in (WEB, DB)],
+    "task's start": [event(4, f"{STILL_RAN} at 0{h}:00 (it began a task)") for h in (5, 6)],
+    "task's end": [event(4, f"{STILL_RAN} at 0{h}:00 (it finished a task)") for h in (6, 5)],
+    "boot": [event(4, f"{ENDED}; pve2 booted at 0{h}:00 without a prior shutdown") for h in (8, 7)],
     "finding": [
-        note(f"{WEB} stopped at about 04:00 (8 h ago){later}: {WITH_NODE_OR_IN_GAP}.")
-        for later in (" or later", "")
+        note(f"{WEB} stopped {when}: {WITH_NODE_OR_IN_GAP}.")
+        for when in ("between 04:00 and 08:00", "at about 04:00")
     ],
-    "time in a finding": [
-        note(f"{WEB} stopped at about 0{hour}:00 or later: {WITH_NODE_OR_IN_GAP}.")
-        for hour in (4, 6)
+    "range in a finding": [
+        note(f"{WEB} stopped between 04:00 and 0{hour}:00: {WITH_NODE_OR_IN_GAP}.")
+        for hour in (8, 7)
     ],
-    "row": [
-        machine(**ON_PVE2, off_since=MIDNIGHT + 4 * HOUR, off_since_time=f"about then{later}")
-        for later in (" or later", "")
+    "row": [stopped_in_gap(4, t) for t in ("some time between 04:00 and 08:00", "about 04:00")],
+    "range in a row": [stopped_in_gap(4, f"some time between 04:00 and 0{h}:00") for h in (8, 7)],
+    "unconfirmed range": [
+        stopped_in_gap(4, f"some time between 04:00 and 0{hour}:00, unconfirmed") for hour in (8, 7)
     ],
-    "time in a row": [
-        machine(**ON_PVE2, off_since=MIDNIGHT + hour * HOUR, off_since_time="about then or later")
-        for hour in (4, 6)
-    ],
+    "off_since": [stopped_in_gap(hour, "some time between 04:00 and 08:00") for hour in (4, 6)],
 }
 OMISSION_NOTE = "Not listed: 9 more events, including 2 failed or disruptive."
 

@@ -2,8 +2,7 @@
 
 Each of these facts is derived only here. Rules, rows, the timeline and usage read them.
 
-- `boots`, `outages`: when a node booted or was down, and whether it shut down or crashed.
-- `lost_contact`: whether a node and its guests may have kept running after their metrics ended.
+- `boots`, `outages`: when a node booted, and when it shut down, went down or only lost its metrics.
 - `lifetimes`: which machine had an ID at a time, which tasks and backups are its own, and which
   tasks are steps of a migration or carry out an HA request.
 - `clones`, `migrated_copies`: whether a machine is a new clone, or what a remote migration left.
@@ -26,8 +25,8 @@ The reader stays lazy: a fact is derived on first use, and `once_per_call` keeps
 
 Known limits, and what the answers say instead:
 
-- RRD data has a gap for all nodes while the node that we connect to is off. The window of a stop or
-  a crash next to that gap includes the gap.
+- RRD data has a gap for all nodes while the node that we connect to is off. The window of a stop
+  next to that gap includes the gap. If a node's metrics end there, a note mentions the gap.
 - RRD rows get coarser with age. They can hide a short stop or run, and a stop's window is up to two
   rows.
 - The row in which a machine was created or migrated is ignored, so its usage can be understated.

@@ -37,6 +37,11 @@ class Boot(NamedTuple):
     startup: Task | None  # the startall after the boot
 
     @property
+    def up_since(self) -> float:
+        """The time from which the node's tasks belong to this boot, although clocks can differ."""
+        return min(self.time, self.startup.start_time) if self.startup else self.time
+
+    @property
     def may_hide_crash(self) -> bool:
         """Whether the node had time to run on after a bulk shutdown, and to crash later."""
         return bool(self.shutdown and self.time > self.shutdown.end_time + MAX_REBOOT_PAUSE)
@@ -166,22 +171,6 @@ def probe_shutting_down(history: TaskHistory, node: str) -> bool:
 def fetch_next_boot(history: TaskHistory, node: str, time: float) -> Boot | None:
     """Return a node's first boot after `time`."""
     return next((boot for boot in fetch_boots(history, node) if boot.time > time), None)
-
-
-def has_unclean_boot_between(history: TaskHistory, node: str, start: float, end: float) -> bool:
-    """Whether the tasks alone prove that a node booted without a shutdown between two times.
-
-    Unlike `fetch_boots`, this costs no request, so any bulk shutdown by root passes for a shutdown.
-    """
-    was_shut_down = False
-    for job in history.list_jobs(node):
-        if job.type == "startall" and job.is_by_root:
-            if start < job.start_time - job.node_uptime <= end:
-                return not was_shut_down
-            was_shut_down = False
-        elif is_shutdown_task(job):
-            was_shut_down = True
-    return False
 
 
 def probe_booting(history: TaskHistory, node: str) -> bool:

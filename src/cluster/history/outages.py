@@ -1,38 +1,79 @@
 """When nodes were down: from a shutdown, a crash or a power failure until the next boot.
 
-The cluster lists only the last 25 tasks of an offline node, and none after a restart of
-pve-cluster. Without them, a shutdown counts as a loss of the node, the last contact can be dated
-too early, and the events omit the outage.
+The serving node answers from its own copy of the RRD data, which corosync feeds. A node's rows end
+in the same way if it loses power, if it loses its network, if its pvestatd hangs, or if the serving
+node is off. Only a boot soon afterwards shows that the node went down at that time.
+
+Known limits:
+
+- The cluster lists only the last 25 tasks of an offline node, and none after a restart of
+  pve-cluster. Without them, a shutdown counts as a loss of the node, the last contact can be dated
+  too early, and the events omit the outage.
+- If a node has run tasks in the last week, its last row is looked for only in that week.
 """
 
 from collections.abc import Iterable, Sequence
+from enum import Enum, auto
+from operator import attrgetter
 from typing import NamedTuple
 
-from ...text.times import DAY
-from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
+from ...text.period import Span
+from ...text.times import DAY, MINUTE, WEEK
+from ...transport.reader import OPTIONAL_NODE_STATUS
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown
-from .lost_contact import probe_may_have_kept_running
+from .boots import MAX_SHUTDOWN_DELAY, Boot, fetch_boots, fetch_last_shutdown, fetch_next_boot
 from .runs import Run
-from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
-from .stretches import build_stretches_endpoint, choose_timeframes
+from .stop_times import MAX_EXACT_WINDOW, RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
+from .stretches import choose_timeframes
+
+MAX_QUICK_BOOT = 10 * MINUTE  # from the latest possible end of the metrics
+
+
+class Onset(Enum):
+    """What is known about the beginning of an outage, and so what its window means."""
+
+    SHUTDOWN = auto()  # the start of the stopall task
+    AT_LAST_ROW = auto()  # the node went down, or offline, when its metrics ended
+    AFTER_LAST_ROW = auto()  # the metrics ended in the window, but the node may have run on
+    AFTER_LAST_TASK = auto()  # no row is known since the previous boot, so the window is wide
+
+
+class SignOfLife(NamedTuple):
+    """The start or the end of a task, which proves that a node ran after its metrics had ended."""
+
+    time: int
+    task: Task
 
 
 class Outage(NamedTuple):
     """A time for which a node was down, or offline as seen from the cluster.
 
     Attributes:
-        shutdown: The stopall task with which the outage began. None after a crash.
-        window: When the outage began. Without a shutdown, this is an estimate. If it is
-            open-ended, the node may only have lost contact then.
+        window: The time that `onset` describes. Without a shutdown, this is an estimate.
         boot: The boot that ended the outage, or None if the node is still offline.
+        shutdown: The stopall task with which the outage began.
+        sign_of_life: The latest one, if there is any.
     """
 
     node: str
-    shutdown: Task | None
+    onset: Onset
     window: StopWindow
     boot: Boot | None
+    shutdown: Task | None = None
+    sign_of_life: SignOfLife | None = None
+
+    @property
+    def latest_onset(self) -> float:
+        """The latest time at which the node can have gone down or, if offline, had contact."""
+        if self.onset is not Onset.AFTER_LAST_ROW:
+            return self.window.latest
+        return self.boot.time if self.boot else self.silent_since
+
+    @property
+    def silent_since(self) -> float:
+        """The time after which the node has neither metrics nor a sign of life."""
+        return max(self.window.cut_off.latest, self.sign_of_life.time if self.sign_of_life else 0)
 
 
 def fetch_outages(
@@ -58,68 +99,118 @@ def fetch_outages(
         if is_down and history.list_node_tasks(node):  # otherwise a shutdown would not show
             ends.append((node, shutdown, None))
 
-    queries = [_build_query(history, node, boot) for node, shutdown, boot in ends if not shutdown]
-    windows = iter(fetch_stop_windows(reader, queries, timeframes))
-    outages = []
-    for node, shutdown, boot in ends:
-        if shutdown:
-            time = shutdown.start_time
-            window = StopWindow(time, time, time, time)
-        elif boot:
-            window = _fetch_crash_window(history, node, next(windows))
-        else:
-            window = next(windows).cut_off
-        outages.append(Outage(node, shutdown, window, boot))
-    return outages
-
-
-def _fetch_crash_window(history: TaskHistory, node: str, window: StopWindow) -> StopWindow:
-    """Return when a node's metrics ended or, after a later task, the time from it to the boot."""
-    if window.begins_after_metrics:
-        return window
-    if probe_may_have_kept_running(history, node, window):
-        # The last task proves that the node still ran, but not that it still had contact.
-        return window.cut_off._replace(earliest=window.measured_until, is_open_ended=True)
-    return window.cut_off
+    outages = [_build_shutdown(node, shutdown, boot) for node, shutdown, boot in ends if shutdown]
+    losses = [(node, boot) for node, shutdown, boot in ends if not shutdown]
+    return outages + _fetch_losses(history, losses, timeframes)
 
 
 def probe_offline_at(history: TaskHistory, node: str, time: float) -> bool:
     """Whether a node was down or cut off at a time: it had shut down, or had gone silent."""
     timeframes = list(choose_timeframes(history.reader.now, 0))  # it may have begun long before
     outages = fetch_outages(history, [node], time, timeframes)
-    return any(outage.window.metrics_end <= time for outage in outages)
+    return any(outage.silent_since <= time for outage in outages)
 
 
 def fetch_contact_losses(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:
-    """Return when offline nodes were lost, if RRD data shows that and no shutdown is listed."""
+    """Return when offline nodes were lost, if RRD data shows that and no shutdown is listed.
+
+    A task reaches /cluster/tasks through corosync, so a later one proves later contact.
+    """
     reader = history.reader
-    timeframes = list(choose_timeframes(reader.now, 0))
-    lost = [node for node in nodes if not fetch_last_shutdown(reader, node)]
-    queries = [_build_query(history, node, None) for node in lost]
-    windows = fetch_stop_windows(reader, queries, timeframes)
-    return {
-        node: window.cut_off
-        for node, window in zip(lost, windows, strict=True)
-        if _probe_metrics_end_at(reader, node, window.time, timeframes)
-    }
+    lost = [(node, None) for node in nodes if not fetch_last_shutdown(reader, node)]
+    outages = _fetch_losses(history, lost, list(choose_timeframes(reader.now, 0)))
+    return {outage.node: outage.window for outage in outages if outage.onset is Onset.AT_LAST_ROW}
 
 
-def _probe_metrics_end_at(
-    reader: ClusterReader, node: str, time: float, timeframes: Sequence[str]
-) -> bool:
-    """Whether a node's metrics end at a time. A window can rest on a task alone."""
-    endpoints = (build_stretches_endpoint(f"nodes/{node}", name) for name in timeframes)
-    return any(
-        stretch.is_running and abs(stretch.end - time) <= stretch.step + RRD_TOLERANCE
-        for endpoint in filter(reader.has_requested, endpoints)
-        for stretch in reader.fetch_list(endpoint)
-    )
+def fetch_range_until_boot(history: TaskHistory, node: str, window: StopWindow) -> Span | None:
+    """Return the range of a guest's stop, if the guest may have run until an unclean boot.
+
+    The range begins when the guest's metrics ended, or at its own later start. The result is None
+    if the boot came so soon that the stop has an exact time.
+    """
+    boot = fetch_next_boot(history, node, window.earliest)
+    if not (window.time and boot and boot.is_crash and boot.time <= window.latest + RRD_TOLERANCE):
+        return None
+    is_dated = window.measurement.is_exact and not window.begins_after_metrics
+    if is_dated and _is_quick_boot(history, window, boot):
+        return None
+    span = Span(window.time if is_dated else window.earliest, boot.time)
+    return span if span.duration > MAX_EXACT_WINDOW else None
 
 
-def _build_query(history: TaskHistory, node: str, boot: Boot | None) -> StopQuery:
-    """Ask when a node stopped running, between its last task and its next boot."""
+def _build_shutdown(node: str, shutdown: Task, boot: Boot | None) -> Outage:
+    time = shutdown.start_time
+    return Outage(node, Onset.SHUTDOWN, StopWindow(time, time, time, time), boot, shutdown)
+
+
+def _fetch_losses(
+    history: TaskHistory, losses: Sequence[tuple[str, Boot | None]], timeframes: Sequence[str]
+) -> list[Outage]:
+    """Return an outage for each pair of a node and its unclean boot, or None if it is offline."""
+    runs = [_build_run_since_last_task(history, node, boot) for node, boot in losses]
+    stop_queries = [StopQuery(f"nodes/{run.node}", run) for run in runs]
+    metrics_queries = [_fetch_metrics_query(history, run) for run in runs]
+    stops = fetch_stop_windows(history.reader, stop_queries, timeframes)
+    metrics = fetch_stop_windows(history.reader, metrics_queries, timeframes)
+    return [
+        _classify_loss(history, node, boot, stop, last_row)
+        for (node, boot), stop, last_row in zip(losses, stops, metrics, strict=True)
+    ]
+
+
+def _build_run_since_last_task(history: TaskHistory, node: str, boot: Boot | None) -> Run:
     end = boot.time if boot else history.reader.now
     # The last day nearly always has a task, and is much quicker to list.
     tasks = history.list_node_tasks(node, end - DAY, end) or history.list_node_tasks(node, end=end)
-    run = Run(node, tasks[-1].start_time, tasks[-1], end=end) if tasks else Run(node, 0, end=end)
-    return StopQuery(f"nodes/{node}", run)
+    return Run(node, tasks[-1].start_time, tasks[-1], end=end) if tasks else Run(node, 0, end=end)
+
+
+def _fetch_metrics_query(history: TaskHistory, run: Run) -> StopQuery:
+    """Ask for a node's last row before the end of a run, even if that row is older than the run."""
+    horizon = min(run.start, history.reader.now - WEEK)
+    horizon = max(horizon, _fetch_boot_time_before(history, run.node, run.end))
+    return StopQuery(f"nodes/{run.node}", Run(run.node, 0, end=run.end), horizon=horizon)
+
+
+def _fetch_boot_time_before(history: TaskHistory, node: str, time: float) -> float:
+    return max((boot.time for boot in fetch_boots(history, node) if boot.time < time), default=0)
+
+
+def _classify_loss(
+    history: TaskHistory, node: str, boot: Boot | None, stop: StopWindow, last_row: StopWindow
+) -> Outage:
+    """`stop` is the window that follows the node's last task. `last_row` ignores the tasks."""
+    end = boot.time if boot else history.reader.now
+    if not last_row.time or last_row.metrics_end < _fetch_boot_time_before(history, node, end):
+        return Outage(node, Onset.AFTER_LAST_TASK, stop, boot)
+    sign = _find_sign_of_life(history, node, last_row, boot)
+    if sign or (boot and not _is_quick_boot(history, last_row, boot)):
+        return Outage(node, Onset.AFTER_LAST_ROW, last_row.measurement, boot, sign_of_life=sign)
+    return Outage(node, Onset.AT_LAST_ROW, stop.cut_off, boot)
+
+
+def _is_quick_boot(history: TaskHistory, window: StopWindow, boot: Boot) -> bool:
+    """Whether a boot shows that its node went down when the metrics in a window ended."""
+    is_soon = boot.time <= window.metrics_end + MAX_QUICK_BOOT
+    return is_soon and not _find_sign_of_life(history, boot.node, window, boot)
+
+
+def _find_sign_of_life(
+    history: TaskHistory, node: str, window: StopWindow, boot: Boot | None
+) -> SignOfLife | None:
+    """Return the last start or end of a task between the end of the metrics and a boot.
+
+    A task that the outage interrupted gets its end after the boot. The end of a short task adds
+    nothing to its start.
+    """
+    until = boot.up_since if boot else history.reader.now
+    since = window.metrics_end + RRD_TOLERANCE
+    tasks = history.list_node_tasks(node, since, until)
+    signs = [SignOfLife(task.start_time, task) for task in tasks]
+    signs += [
+        SignOfLife(task.end_time, task)
+        for task in tasks
+        if task.succeeded and task.end_time < until
+        if task.start_time <= since or task.end_time > task.start_time + RRD_TOLERANCE
+    ]
+    return max((sign for sign in signs if sign.time > since), key=attrgetter("time"), default=None)

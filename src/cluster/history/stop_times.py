@@ -25,14 +25,13 @@ class StopWindow(NamedTuple):
     Attributes:
         time: The best estimate, or 0 if the RRD data does not show the run.
         earliest, latest: The bounds of the time.
-        metrics_end: The latest time, assuming that the run ended when its metrics did.
+        metrics_end: The latest time at which the run's metrics can have ended.
         is_unread: The request for the RRD data failed.
         covers_start: The data shows the time at which the run would have begun.
         short_run_end: The end of the last run that was ignored as a possible backup, or 0.
-        measured_until: The earliest time at which the metrics can have ended. That can be before
-            the run's start task, unlike `earliest`.
         begins_after_metrics: The run's start task lies well within a gap, and no row follows it.
-        is_open_ended: The run may have outlasted its metrics, until its node's next boot.
+        hidden_until: If the metrics may have ended because the node that serves them was down,
+            when that node had metrics again.
     """
 
     time: int
@@ -42,18 +41,22 @@ class StopWindow(NamedTuple):
     is_unread: bool = False
     covers_start: bool = False
     short_run_end: int = 0
-    measured_until: float = 0
     begins_after_metrics: bool = False
-    is_open_ended: bool = False
+    hidden_until: float = 0
 
     @property
     def may_have_run_later(self) -> bool:
         return self.short_run_end > self.latest
 
     @property
+    def measurement(self) -> "StopWindow":
+        """The window in which the metrics ended, whether or not the run did."""
+        return self._replace(latest=self.metrics_end)
+
+    @property
     def cut_off(self) -> "StopWindow":
         """The window of a run that ended because its node went down."""
-        return self._replace(latest=self.metrics_end)
+        return self._replace(latest=max(self.metrics_end, self.hidden_until))
 
     @property
     def is_exact(self) -> bool:
@@ -71,6 +74,7 @@ class StopQuery(NamedTuple):
     run: Run
     backups: Sequence[Task] = ()  # the backup of a stopped VM starts QEMU, which then has metrics
     backups_known_since: float = 0
+    horizon: float = 0  # no timeframe is fetched only for the rows before this time
 
 
 def fetch_stop_windows(
@@ -84,7 +88,8 @@ def fetch_stop_windows(
         endpoints = {
             position: build_stretches_endpoint(query.path, timeframe)
             for position, (query, window) in enumerate(zip(queries, windows, strict=True))
-            if not (window.time or window.is_unread) and query.run.end > covered_since
+            if not (window.time or window.is_unread)
+            if query.horizon < finer_since and query.run.end > covered_since
             if window.earliest < finer_since or window.latest == query.run.end
         }
         for position, response in reader.fetch_many(endpoints).items():
@@ -101,7 +106,7 @@ def fetch_stop_windows(
 def _fetch_window_beyond_gaps(
     reader: ClusterReader, window: StopWindow, query: StopQuery, timeframe: str
 ) -> StopWindow:
-    """Widen a window if another node's metrics may have ended because the serving node was down."""
+    """Set `hidden_until` if the serving node was down when another node's metrics ended."""
     if window.metrics_end >= window.latest:
         return window
     node = reader.fetch_serving_node()  # it serves all RRD data
@@ -111,7 +116,8 @@ def _fetch_window_beyond_gaps(
     for stretch in reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", timeframe)):
         if stretch.is_running and stretch.end >= window.metrics_end:
             measured_from = min(measured_from, stretch.start + stretch.step)
-    return window._replace(metrics_end=max(window.metrics_end, measured_from))
+    is_hidden = measured_from > window.metrics_end
+    return window._replace(hidden_until=measured_from) if is_hidden else window
 
 
 def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
@@ -125,7 +131,7 @@ def _date_short_run(window: StopWindow, query: StopQuery) -> StopWindow:
 def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch]) -> StopWindow:
     run = query.run
     time = 0
-    earliest = measured_until = run.start
+    earliest = run.start
     short_run_end = window.short_run_end
     begins_after_metrics = False
     stopped_at = unmeasured_at = math.inf
@@ -134,8 +140,6 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         margin = _choose_margin(stretch, stretches)
         if run.start_task and stretch.start < run.start <= min(stretch.end, end):
             time = start  # the machine ran at the start, even if too briefly for a row
-            is_gap = stretch.is_running is None
-            measured_until = stretch.start - margin if is_gap else start - stretch.step
             begins_after_metrics = _begins_in_gap(run, stretch, stretches)
         if start >= end:
             continue
@@ -152,7 +156,7 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
             short_run_end = max(short_run_end, end)
         elif not (is_backup or is_filled_gap):
             time = end
-            earliest = measured_until = end - margin
+            earliest = end - margin
             begins_after_metrics = False
             stopped_at = unmeasured_at = math.inf
     latest = min(window.latest, stopped_at)
@@ -164,7 +168,6 @@ def _narrow_window(window: StopWindow, query: StopQuery, stretches: list[Stretch
         metrics_end,
         covers_start=window.covers_start or _covers(stretches, run.start),
         short_run_end=short_run_end,
-        measured_until=measured_until,
         begins_after_metrics=begins_after_metrics,
     )
 

@@ -1,4 +1,4 @@
-"""When and why machines stopped, and when nodes went down without a shutdown.
+"""When and why machines stopped.
 
 A VM was "shut down by a stop mode backup" if the backup stopped it and failed to start it, and RRD
 data shows no later run. Without tasks that prove this, as for a container, it is known only that
@@ -16,6 +16,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from ...models import Machine
+from ...text.period import Span
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
@@ -42,8 +43,8 @@ from .lifetimes import (
     get_lifetime,
     may_be_former_machine,
 )
-from .lost_contact import probe_may_have_kept_running
 from .migrated_copies import fetch_remote_migration, probe_copy_or_clone, probe_migration_unread
+from .outages import fetch_range_until_boot
 from .running_tasks import probe_excused_by_task
 from .runs import (
     UPTIME_TOLERANCE,
@@ -94,6 +95,8 @@ class Stop(NamedTuple):
         is_request_by_backup: `expired_request` was a step of a backup in stop mode.
         failed_start: A stopped machine's last start, if it failed and no run has followed.
         may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
+        time_range: Set if the machine may have run until its node's unclean boot. `time` is then
+            only that of its last RRD row.
     """
 
     machine: Machine
@@ -108,6 +111,7 @@ class Stop(NamedTuple):
     is_request_by_backup: bool = False
     failed_start: Task | None = None
     may_have_run: bool = False
+    time_range: Span | None = None
 
     @property
     def bounds(self) -> tuple[float, float]:
@@ -374,18 +378,25 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN and run.node not in history.indexes:
         return stop._replace(time=0)  # backups and short runs mislead without their tasks
-    if _may_lack_stop_task(history, run, window):
+    may_lack_task = _may_lack_stop_task(history, run, window)
+    # If tasks are missing, only a gap in its rows shows that the machine was on that node.
+    if not may_lack_task or window.metrics_end < window.latest:
+        stop = stop._replace(time_range=fetch_range_until_boot(history, run.node, window))
+    if may_lack_task:
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
     if machine.lock == "suspended" and is_last:  # a VM never hibernates without a task
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
 
     boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
-    window = window._replace(is_open_ended=probe_may_have_kept_running(history, run.node, window))
     # A node that shuts down stops each running machine with a task.
     if boot_time and window.cut_off.is_exact and not has_node_shut_down:
         time = int(min(window.time, boot_time))
-        bounds = window if window.is_open_ended else window.cut_off
-        return Stop(machine, run, StopCause.WITH_NODE, time, None, boot_time, bounds)
+        return stop._replace(
+            cause=StopCause.WITH_NODE,
+            time=time,
+            node_boot_time=boot_time,
+            window=window if stop.time_range else window.cut_off,
+        )
     if _may_have_been_recovered(history, machine, run.start if boot_time else window.earliest):
         return stop
     if is_last and probe_excused_by_task(history, machine):
@@ -393,8 +404,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     # A clone has no task at all: the clone task has the ID of its source.
     if not (window.time or run in fetch_runs(history, machine)):
         return _classify_stop_without_run(history, stop, window)
-    stop = stop._replace(node_boot_time=boot_time, window=window)
-    return _fetch_task_behind_stop(history, stop, window)
+    return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
 
 
 def _classify_stop_without_run(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:

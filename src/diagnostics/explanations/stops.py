@@ -54,11 +54,7 @@ def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> 
 
 def format_stop_uncertainty(stop: Stop) -> str:
     """Return the qualifiers that follow the time of a stop. Example: ", give or take 6 h"."""
-    if stop.window and stop.window.is_open_ended:
-        margin = _format_margin(stop.time, stop.window.cut_off)
-        text = f"{margin}, or later" if margin else " or later"
-    else:
-        text = _format_margin(stop.time, stop.window)
+    text = "" if stop.time_range else _format_margin(stop.time, stop.window)
     # Without tasks, RRD data may show a backup, or an earlier machine with the same ID.
     return text + (", unconfirmed" if stop.cause is StopCause.UNKNOWN else "")
 
@@ -94,7 +90,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"the {task.label} by {format_user(task, stop.machine)} is still running"
     if stop.cause is StopCause.RESTORED and stop.may_have_run:
         return "no start is on record since it was restored"
-    if stop.cause is StopCause.WITH_NODE and stop.window and stop.window.is_open_ended:
+    if stop.cause is StopCause.WITH_NODE and stop.time_range:
         return "went down with the node, or while the node reported no metrics"
     if stop.cause is not StopCause.NO_STOP_TASK:
         return STOP_CAUSE_TEXTS.get(stop.cause, "")

@@ -81,7 +81,7 @@ def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
 
 
 def _explain_crashes(history: TaskHistory, crashes_by_node: dict[str, list[Boot]]) -> str:
-    evidence = "without a prior shutdown, as after a crash or power failure"
+    evidence = "without a prior shutdown, as after a crash, reset or power failure"
     occasions = {
         node: _explain_occasions(history, crashes) for node, crashes in crashes_by_node.items()
     }

@@ -182,6 +182,8 @@ def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     when = times.format_when(stop.time, is_estimate=bool(stop.window))
     if stop.window and stop.window.may_have_run_later:
         return f"{when} or later, unconfirmed"
+    if stop.time_range:
+        when = times.format_when(*stop.time_range)
     return when + format_stop_uncertainty(stop)
 
 

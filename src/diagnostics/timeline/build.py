@@ -84,8 +84,8 @@ def fetch_timeline(
         *backup_notes,
         *_describe_unchecked_thaws(scope, logs, entries),
     ]
-    if is_period or any(entry.window and not entry.window.is_exact for entry in entries):
-        notes += _explain_rrd_gap(scope)
+    if is_period or any(map(_has_uncertain_time, entries)):
+        notes += _explain_rrd_gap(scope, entries)
     if is_period and any(entry.is_node_shutdown for entry in entries):
         notes.append(NODE_SHUTDOWN_NOTE)
     return Timeline(events, notes, scope.record_start <= start, bool(backup_notes))
@@ -106,7 +106,7 @@ def _fetch_groups(
     logs.fetch_entry_details(groups)
     entries = _reselect_with_details(scope, groups)
     groups, more_omitted = group_and_limit_entries(entries, limit)
-    groups.sort(key=lambda group: _get_time_sort_key(group[0]))
+    groups.sort(key=_get_line_sort_key)
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
     hidden = unlisted + _list_unconfirmed_steps(backups)
     failed_jobs = [e for e in entries if e.is_backup_job and (e.failed or e.has_thaw_error)]
@@ -212,7 +212,7 @@ def _describe_unchecked_thaws(
 
 def _build_events(formatter: NameFormatter, groups: list[EntryGroup]) -> list[Event]:
     # After a line that names a day, a time without one would read as the same day.
-    names_today = bool(groups) and not formatter.is_today(groups[0][0].time)
+    names_today = bool(groups) and not formatter.is_today(min(group[0].time for group in groups))
     return [_build_event(g, describe_group(formatter, g, names_today)) for g in groups]
 
 
@@ -353,6 +353,13 @@ def _get_time_sort_key(entry: Entry) -> tuple[int, bool, str]:
     return entry.time, not is_loss, entry.task.upid if entry.task else ""
 
 
+def _get_line_sort_key(group: EntryGroup) -> tuple[int, bool, str]:
+    """Order by the first entry, but list a range after the tasks that preceded its event."""
+    time, is_not_loss, upid = _get_time_sort_key(group[0])
+    after_tasks = (entry.listed_after + 1 for entry in group if entry.time == time)
+    return max(time, *after_tasks), is_not_loss, upid
+
+
 def _build_event(group: EntryGroup, text: str) -> Event:
     first = group[0]
     actor = first.parent or first
@@ -381,10 +388,15 @@ def _describe_omissions(scope: TimelineScope, unlisted: list[Entry]) -> list[str
     return [f"Not listed: {events}. To see more, set since and until{alternative}."]
 
 
-def _explain_rrd_gap(scope: TimelineScope) -> list[str]:
+def _has_uncertain_time(entry: Entry) -> bool:
+    return bool(entry.window and (entry.window.hidden_until or not entry.window.is_exact))
+
+
+def _explain_rrd_gap(scope: TimelineScope, entries: list[Entry]) -> list[str]:
     """Return a note if the node that serves the RRD data of a cluster was down in the period."""
     node = scope.reader.fetch_serving_node() if len(scope.reader.nodes) > 1 else ""
-    outages = fetch_outages(scope.history, [node], scope.routine_event_cutoff) if node else []
+    since = min([scope.routine_event_cutoff, *(e.time for e in entries if e.is_measurement)])
+    outages = fetch_outages(scope.history, [node], since) if node else []
     if not any(outage.window.earliest <= scope.end for outage in outages):
         return []
     return [f"RRD data comes from {node}, so all nodes and machines have a gap while it was down."]

@@ -6,6 +6,7 @@ from enum import Enum, auto
 
 from ...cluster.history.boots import Boot
 from ...cluster.history.lifetimes import START_TYPES, Lifetime
+from ...cluster.history.outages import Onset, Outage
 from ...cluster.history.stop_times import StopWindow
 from ...cluster.tasks.log_details import LogDetails
 from ...cluster.tasks.task import Task
@@ -22,7 +23,7 @@ class InferredEvent(Enum):
 
     NODE_BOOT = auto()  # includes the shutdown before it
     NODE_SHUTDOWN = auto()  # the node has not booted since
-    NODE_LOSS = auto()  # the node went down without a shutdown
+    NODE_LOSS = auto()  # the node went down without a shutdown, or its metrics ended before that
     HA_RECOVERY = auto()  # HA started a machine on another node, without a migration
     HA_RESTART = auto()  # HA started a machine that no task had stopped
     STOP_BY_BACKUP = auto()  # a backup in stop mode may not have started the machine again
@@ -65,6 +66,8 @@ class Entry:
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
         window: The bounds of `time`, if that is an estimate.
+        outage: The outage that a NODE_LOSS began.
+        listed_after: The start of the last task that must be listed before this entry.
         request: The HA request that `task` carried out.
         cause: For a LATE_STOP, the phrase that names the shutdown or reboot.
         subtasks: The successful or running tasks that ran as steps of this action. For the loss of
@@ -97,6 +100,8 @@ class Entry:
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
     window: StopWindow | None = None
+    outage: Outage | None = None
+    listed_after: int = 0
     request: Task | None = None
     cause: str = ""
     subtasks: list["Entry"] = field(default_factory=list)
@@ -132,14 +137,16 @@ class Entry:
     @property
     def bounds(self) -> tuple[float, float]:
         """The earliest and the latest time at which the action may have been in progress."""
+        if self.outage:
+            return self.outage.window.earliest, self.outage.latest_onset
         if self.window:
             return self.window.earliest, self.window.latest
         return self.time, self.end_time
 
     @property
-    def is_open_ended(self) -> bool:
-        """Whether the node or machine may have kept running after its metrics ended."""
-        return bool(self.window and self.window.is_open_ended)
+    def is_measurement(self) -> bool:
+        """Whether the time is only that at which a node's metrics ended."""
+        return bool(self.outage and self.outage.onset is Onset.AFTER_LAST_ROW)
 
     @property
     def is_long(self) -> bool:

@@ -187,7 +187,8 @@ def _build_action_key(entry: Entry) -> Hashable:
             node,
             entry.is_running,
             is_exact,
-            entry.is_open_ended,
+            entry.is_measurement,
+            entry.outage and entry.outage.sign_of_life,
         )
     type_info = task.type_info
     error = task.status if entry.is_sample else entry.error  # as for the rest of its series

@@ -4,9 +4,10 @@ import re
 from urllib.parse import unquote
 
 from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
+from ...cluster.history.outages import SignOfLife
 from ...cluster.tasks.task import ROOT_USER, Task
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
-from ...text.formatting import inflect, join_truncated
+from ...text.formatting import MAX_NAMES, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from .backup_sentences import describe_backups
 from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
@@ -66,7 +67,9 @@ WHEN_BY_STOP_TYPE = {
 def describe_group(formatter: NameFormatter, group: EntryGroup, names_today: bool) -> str:
     """Describe merged entries in one line. Example: 18:00 root@pam destroyed VM 120 (test)."""
     first = group[0]
-    if first.type is InferredEvent.NODE_LOSS:
+    if first.is_measurement:
+        text = _describe_end_of_metrics(formatter, group)
+    elif first.type is InferredEvent.NODE_LOSS:
         text = _describe_node_loss(formatter, group)
     elif first.type in NODE_EVENT_TYPES:
         text = _describe_node_event(formatter, group)
@@ -219,31 +222,62 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
-    boot = group[0].boot
-    action = "went down" if boot else "went offline"
-    if group[0].is_open_ended:
-        action += " or lost contact"
+    first = group[0]
+    action = "went down" if first.boot else "went offline"
     text = f"{format_nodes(group)} {action} without a shutdown{format_repetitions(group)}"
-    if boot and group[0].outlasts_period:
-        text += f", and booted again {formatter.times.format_moment(boot.time)}"
+    if first.boot and first.outlasts_period:
+        text += f", and booted again {_format_later_moment(formatter, first, first.boot.time)}"
     subtasks = [subtask for entry in group for subtask in entry.subtasks]
-    stops_by_time = {
-        when: [stop for stop in subtasks if stop.type is event_type and not stop.is_open_ended]
-        for event_type, when in WHEN_BY_STOP_TYPE.items()
-    }
-    if open_ended := [stop for stop in subtasks if stop.is_open_ended]:
-        earliest = min(map(_choose_earliest_time, open_ended))
-        moment = formatter.times.format_moment(earliest, is_estimate=True)
-        stops_by_time[f"{moment} or later"] = open_ended
-    for when, stops in stops_by_time.items():
-        if stops:
+    for event_type, when in WHEN_BY_STOP_TYPE.items():
+        if stops := [stop for stop in subtasks if stop.type is event_type]:
             text += f"; {formatter.format_machines(stops)} stopped {when}"
     return text
 
 
-def _choose_earliest_time(stop: Entry) -> int:
-    """Return the time of a stop's last RRD row, or its earliest time if the rows are coarse."""
-    return stop.window.time if stop.window and stop.window.cut_off.is_exact else stop.time
+def _describe_end_of_metrics(formatter: NameFormatter, group: EntryGroup) -> str:
+    """Give the measurement, because the nodes and their guests may have run on for hours."""
+    first = group[0]
+    subjects = format_nodes(group) + _format_guests_of_nodes(formatter, group)
+    text = f"the metrics of {subjects} ended{format_repetitions(group)}"
+    if sign := first.outage and first.outage.sign_of_life:
+        text += _describe_sign_of_life(formatter, first, sign)
+    elif formatter.is_cluster:
+        text += ", as after a crash, a power failure or a lost network"
+    else:
+        text += ", as after a crash or power failure"
+    if first.boot and first.outlasts_period:
+        when = _format_later_moment(formatter, first, first.boot.time)
+        text += f"; {first.node} booted {when} without a prior shutdown"
+    return text
+
+
+def _format_guests_of_nodes(formatter: NameFormatter, group: EntryGroup) -> str:
+    """Examples: " and of its guest VM 100 (web)", " and of 12 machines"."""
+    stops = [subtask for entry in group for subtask in entry.subtasks]
+    if not stops:
+        return ""
+    guests = {stop.subject for stop in stops}
+    if len(guests) > MAX_NAMES:  # they are only counted
+        return f" and of {formatter.format_machines(stops)}"
+    owner = inflect({entry.node for entry in group}, "its", "their")
+    noun = inflect(guests, "guest", "guests")
+    return f" and of {owner} {noun} {formatter.format_machines(stops)}"
+
+
+def _describe_sign_of_life(formatter: NameFormatter, loss: Entry, sign: SignOfLife) -> str:
+    when = _format_later_moment(formatter, loss, sign.time)
+    verb = "began" if sign.time == sign.task.start_time else "finished"
+    text = f", but the node still ran {when} (it {verb} a task)"
+    if not loss.boot:  # the task of an offline node is known only if it still had its network
+        return f"{text}, and later went offline without a shutdown"
+    return f"{text}, as after a lost network" if formatter.is_cluster else text
+
+
+def _format_later_moment(formatter: NameFormatter, entry: Entry, time: float) -> str:
+    """After a time from another day, a time without a day would read as that day's."""
+    moment = formatter.times.format_moment(time)
+    needs_day = formatter.is_today(time) and not formatter.is_today(entry.time)
+    return f"today {moment}" if needs_day else moment
 
 
 def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -273,7 +307,7 @@ def _format_node_action(group: EntryGroup) -> str:
     if not boot:
         return "ran a bulk shutdown and later went offline, as when a node is shut down"
     if boot.is_crash:
-        return f"booted{count} without a prior shutdown, as after a crash or power failure"
+        return f"booted{count} without a prior shutdown, as after a crash, reset or power failure"
     if boot.may_hide_crash:
         return f"ran a bulk shutdown and later booted again{count}"
     return f"{'rebooted' if boot.shutdown else 'booted'}{count}"

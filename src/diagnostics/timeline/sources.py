@@ -14,9 +14,9 @@ from ...cluster.guests.unwanted_stops import (
 from ...cluster.history.boots import fetch_boots, probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
-from ...cluster.history.outages import fetch_outages
+from ...cluster.history.outages import Outage, fetch_outages
 from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
-from ...cluster.history.stop_times import StopWindow
+from ...cluster.history.stop_times import RRD_TOLERANCE, StopWindow
 from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
@@ -48,12 +48,12 @@ def fetch_machine_entries(
         scope.history, scope.selected_machines, scope.start, scope.end + MAX_HA_DELAY
     )
     lost_nodes = {start.task: start.lost_node for start in starts if start.is_certain}
-    stops = _fetch_stops(scope, lost_nodes)
+    losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
+    stops = _fetch_stops(scope, lost_nodes, losses)
     entries = {task: _build_task_entry(scope, task) for task in tasks if not _is_noise(task)}
     _link_machine_tasks(scope, entries, stops)
     for task in lost_nodes.keys() & entries:
         _mark_as_ha_start(entries[task], lost_nodes[task])
-    losses = [entry for entry in node_entries if entry.type is InferredEvent.NODE_LOSS]
     stop_entries = _build_stop_entries(scope, stops, losses)
     _add_recovered_machines(scope, losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
@@ -132,16 +132,24 @@ def fetch_node_entries(scope: TimelineScope) -> list[Entry]:
                 entries.append(Entry(InferredEvent.NODE_BOOT, time, end_time, node, boot=boot))
     since = scope.routine_event_cutoff
     timeframes = list(choose_timeframes(now, 0))  # an outage may have begun long before the period
-    for node, shutdown, window, next_boot in fetch_outages(history, scope.nodes, since, timeframes):
-        if shutdown and not next_boot:
-            end_time = _get_end_time(shutdown, now)
-            entries.append(Entry(InferredEvent.NODE_SHUTDOWN, shutdown.start_time, end_time, node))
-        elif not shutdown and window.latest >= scope.start:
-            entry = _build_estimated_entry(InferredEvent.NODE_LOSS, window, node)
-            entry.boot = next_boot
-            entry.outlasts_period = not next_boot or next_boot.time > scope.end
-            entries.append(entry)
+    for outage in fetch_outages(history, scope.nodes, since, timeframes):
+        if outage.shutdown and not outage.boot:
+            time, end_time = outage.shutdown.start_time, _get_end_time(outage.shutdown, now)
+            entries.append(Entry(InferredEvent.NODE_SHUTDOWN, time, end_time, outage.node))
+        elif not outage.shutdown and outage.latest_onset >= scope.start:
+            entries.append(_build_loss_entry(scope, outage))
     return entries
+
+
+def _build_loss_entry(scope: TimelineScope, outage: Outage) -> Entry:
+    entry = _build_estimated_entry(InferredEvent.NODE_LOSS, outage.window, outage.node)
+    entry.outage = outage
+    entry.boot = outage.boot
+    entry.outlasts_period = not outage.boot or outage.boot.time > scope.end
+    if entry.is_measurement:
+        tasks = scope.history.list_node_tasks(outage.node, entry.time, entry.end_time)
+        entry.listed_after = max((task.start_time for task in tasks), default=0)
+    return entry
 
 
 def _add_recovered_machines(
@@ -156,7 +164,7 @@ def _add_recovered_machines(
             replace(loss, type=InferredEvent.STOP_WITH_NODE, vm_id=start.machine.vm_id, subtasks=[])
             for start in starts
             if (loss.boot or scope.vm_ids) and start.lost_node == loss.node
-            if loss.bounds[0] <= start.task.start_time <= loss.bounds[1] + MAX_HA_DELAY
+            if loss.time <= start.task.start_time <= loss.end_time + MAX_HA_DELAY
         )
 
 
@@ -164,7 +172,7 @@ def _needs_loss_entry(loss: Entry) -> bool:
     """Whether a crash needs its own line, because the line about the next boot is not enough."""
     if loss.subtasks or loss.outlasts_period or not (loss.boot and loss.window):
         return True
-    return 0 < loss.window.time <= loss.boot.time - LONG_ACTION_SECONDS
+    return loss.is_measurement or 0 < loss.window.time <= loss.boot.time - LONG_ACTION_SECONDS
 
 
 def _build_estimated_entry(
@@ -176,13 +184,17 @@ def _build_estimated_entry(
     return Entry(event_type, start, end, node, vm_id, window=window)
 
 
-def _fetch_stops(scope: TimelineScope, ha_starts: Container[Task]) -> list[Stop]:
+def _fetch_stops(
+    scope: TimelineScope, ha_starts: Container[Task], losses: list[Entry]
+) -> list[Stop]:
     """Return the stops that may lie in the period and may have no task."""
     history = scope.history
     machines = ignore_backup_processes(scope.selected_machines)
     # The rows of selected machines use the last hour's data too, and their times must agree.
     use_hour = scope.vm_ids is not None
-    timeframes = list(choose_timeframes(scope.reader.now, scope.start, use_hour))
+    # The guests of a node that ran on may have stopped in the period, long after their last rows.
+    last_rows = [loss.time for loss in losses if loss.outage and loss.outage.sign_of_life]
+    timeframes = list(choose_timeframes(scope.reader.now, min([scope.start, *last_rows]), use_hour))
     stopped = [
         machine
         for machine in machines
@@ -214,7 +226,7 @@ def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None
     """Return None for a stop that a task shows, or that is older than its node's tasks."""
     if stop.cause is StopCause.NO_STOP_TASK and stop.node_boot_time:
         return InferredEvent.STOP_BEFORE_BOOT
-    if stop.cause is StopCause.WITH_NODE and stop.window and stop.window.is_open_ended:
+    if stop.cause is StopCause.WITH_NODE and stop.time_range:
         return InferredEvent.STOP_BEFORE_BOOT
     if is_unexplained_on_its_node(history, stop) and not fetch_excuse(history, stop.machine, stop):
         return InferredEvent.UNEXPLAINED_STOP
@@ -241,14 +253,27 @@ def _build_stop_entries(
         if stop.time or (
             window.earliest >= scope.start and stop.run.start_task and not stop.node_boot_time
         ):
-            window = window._replace(time=stop.time)
+            earliest, latest = stop.time_range or stop.bounds
+            window = window._replace(time=stop.time, earliest=earliest, latest=latest)
             loss = losses_by_boot.get((node, stop.node_boot_time))
             entry = _build_estimated_entry(event_type, window, node, stop.machine.vm_id)
+            entry.listed_after = int(stop.run.start) if stop.time_range else 0
             if stop.expired_request:
                 entry.type = InferredEvent.LATE_STOP
                 entry.cause = describe_late_stop(stop, stop.expired_request)
-            (loss.subtasks if loss else entries).append(entry)
+            if loss and _is_part_of_loss(scope, stop, loss):
+                loss.subtasks.append(entry)
+            else:
+                entries.append(entry)
     return entries
+
+
+def _is_part_of_loss(scope: TimelineScope, stop: Stop, loss: Entry) -> bool:
+    """Whether the line about a node's loss is enough for the stop of one of its machines."""
+    if stop.time_range and stop.machine.is_off and scope.vm_ids is not None:
+        return False  # a machine's history has the range of its row
+    was_started_later = stop.run.start > loss.time + RRD_TOLERANCE
+    return not (loss.is_measurement and was_started_later)
 
 
 def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:

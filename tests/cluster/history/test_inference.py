@@ -43,7 +43,10 @@ def test_a_crash_in_the_period_is_listed_although_the_machine_came_back_after_it
 def test_a_power_failure_in_the_period_is_listed_although_the_node_booted_after_it(ask):
     answer = ask(*add_crashes(NINE_AM), add_rrd_gap("pve1", FOUR_AM, NINE_AM, {}), **NIGHT)
     assert answer.data["done"] == [
-        "About 04:00 pve1 went down without a shutdown, and booted again at 09:00.",
+        (
+            "About 04:00 the metrics of pve1 ended, as after a crash, a power failure or a lost "
+            "network; pve1 booted at 09:00 without a prior shutdown."
+        ),
         GAP_NOTE,
     ]
 
@@ -343,10 +346,10 @@ def test_a_crash_is_the_outage_with_its_machines_and_then_the_boot(ask):
     )
     assert answer.data["done"] == [
         (
-            "About 04:00 pve1 went down without a shutdown; VM 102 (broken) stopped then or just "
-            "before."
+            "About 04:00 the metrics of pve1 and of its guest VM 102 (broken) ended, as after a "
+            "crash, a power failure or a lost network."
         ),
-        "09:00 pve1 booted without a prior shutdown, as after a crash or power failure.",
+        "09:00 pve1 booted without a prior shutdown, as after a crash, reset or power failure.",
         GAP_NOTE,
     ]
 

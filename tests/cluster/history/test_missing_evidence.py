@@ -94,10 +94,10 @@ def test_the_gap_of_the_serving_node_does_not_date_the_crash_of_another_node(ask
         set_boot_time(NINE_AM, "pve2"),
         *(add_rrd_gap(node, FOUR_AM, NINE_AM, {}) for node in ("pve1", "pve2")),
     ).data["done"]
-    assert done[:2] == [
-        "Between 03:59 and 09:00 pve2 went down without a shutdown.",
-        "About 04:00 pve1 went down without a shutdown.",
-    ]
+    assert done[0] == (
+        "About 04:00 the metrics of pve1, pve2 ended, as after a crash, a power failure or a lost "
+        "network."
+    )
     assert done[-1].startswith("RRD data comes from pve1")
 
 

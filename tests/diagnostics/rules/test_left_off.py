@@ -137,7 +137,7 @@ def test_an_old_crash_counts_on_a_node_that_ran_no_job_today(ask):
 def test_the_rrd_data_decides_whether_a_machine_ran_until_a_crash(ask, earlier, version):
     state = (*STOPPED_VM, NO_ONBOOT, earlier, *add_crashes(WEEKEND))
     (problem,) = list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND, version)))
-    assert "at about" in problem
+    assert f"stopped between Mon {'18:00' if version == 8 else '22:30'} and 23:00" in problem
     assert not list_problems_of_vm(ask(*state, *set_metrics_until(WEEKEND - 5 * HOUR, version)))
 
 

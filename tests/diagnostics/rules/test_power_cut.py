@@ -32,8 +32,8 @@ def test_the_finding_and_the_row_give_the_same_time(monkeypatch):
     answer = replay_state(monkeypatch, POWER_CUT, tool="list_machines", name="101")
     _, problem = list_section(answer, "Problems")
     (machine,) = answer.data["machines"]
-    assert "stopped on Tue at about 08:00 (30 h ago), give or take 30 min:" in problem
-    assert machine["off_since_time"] == "about Tue 08:00 (30 h ago), give or take 30 min"
+    assert "stopped between Tue 07:30 and 08:00 (30 h ago):" in problem
+    assert machine["off_since_time"] == "some time between Tue 07:30 and 08:00 (30 h ago)"
 
 
 def test_a_machine_whose_rrd_request_fails_may_have_run_until_the_power_cut(monkeypatch):

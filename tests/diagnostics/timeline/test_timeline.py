@@ -52,7 +52,7 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
     )
     assert fetch_timeline(*overrides) == [
         (
-            "18:00 pve1 booted without a prior shutdown, as after a crash or power failure; "
+            "18:00 pve1 booted without a prior shutdown, as after a crash, reset or power failure; "
             "VM 100 (web) was started."
         ),
         "18:03 pve1 rebooted; VM 100 (web) was stopped and started again.",

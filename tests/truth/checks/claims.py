@@ -98,13 +98,8 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
             yield from _split_list(case, clause.text, whole)
         if phrases.OR_EARLIER.search(clause.text):
             claim = replace(claim, span=Span(case.history.start, claim.span.end))
-        is_open_ended = bool(phrases.OR_LATER.search(clause.text))
-        if is_open_ended and is_event and default.span.seconds > CLOCK_TOLERANCE:
-            # An event with a range gives the earliest time of its stops.
-            claim = replace(claim, span=Span(claim.span.start, default.span.end))
         for verbs in clause.guest_phrases:
-            allowed = verbs | {Verb.CUT_OFF_WITH_NODE} if is_open_ended else verbs
-            yield from _split_list(case, clause.text, replace(claim, verbs=allowed))
+            yield from _split_list(case, clause.text, replace(claim, verbs=verbs))
 
 
 def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:
@@ -197,7 +192,8 @@ def _describe_nearest(case: Case, claim: Claim, subject: Subject | str) -> str:
 
 
 def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact]:
-    facts = [fact for fact in case.history.facts if supports(fact, claim, subject)]
+    known = [*case.history.facts, *_derive_facts(case, claim.verbs, subject)]
+    facts = [fact for fact in known if supports(fact, claim, subject)]
     if claim.verbs == {Verb.STOP_FOR_BACKUP}:  # "a stop mode backup" lasts longer than its stop
         facts = [fact for fact in _list_stop_mode_backups(case) if supports(fact, claim, subject)]
     if len(facts) >= claim.least:
@@ -207,6 +203,29 @@ def _list_support(case: Case, claim: Claim, subject: Subject | str) -> list[Fact
         return facts
     literal = [fact for fact in _read_tasks_literally(case) if supports(fact, claim, subject)]
     return max(facts, literal, key=len)
+
+
+def _derive_facts(case: Case, verbs: set[Verb], subject: Subject | str) -> Iterator[Fact]:
+    if Verb.METRICS_END in verbs:
+        yield from list_metrics_ends(case, subject)
+    if verbs & {Verb.TASK_START, Verb.TASK_END}:
+        for task in case.history.tasks:
+            yield Fact(Verb.TASK_START, Span(task.span.start, task.span.start), task.node)
+            if task.status == "OK" or task.status.startswith("WARNINGS"):
+                yield Fact(Verb.TASK_END, Span(task.span.end, task.span.end), task.node)
+
+
+def list_metrics_ends(case: Case, subject: Subject | str) -> Iterator[Fact]:
+    """Yield the moments at which the RRD file of a node or an ID ceased to show it running."""
+    segments = case.api.list_segments(subject if isinstance(subject, str) else subject.vm_id)
+    ends = [a.end for a, b in pairwise(segments) if "cpu" in a.values and "cpu" not in b.values]
+    for end in ends:
+        if isinstance(subject, str):
+            yield Fact(Verb.METRICS_END, Span(end, end), subject)
+            continue
+        for guest in case.history.guests:
+            if subject.fits(guest) and guest.life.has(end - 1):
+                yield Fact(Verb.METRICS_END, Span(end, end), guest.node_at(end - 1), guest)
 
 
 def _list_stop_mode_backups(case: Case) -> Iterator[Fact]:

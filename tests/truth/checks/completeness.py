@@ -9,7 +9,7 @@ from tests.truth.checks.events import parse_event
 from tests.truth.cluster.history import HA, HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
 
 OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
-STOPS = {Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.EXIT, Verb.DOWN_WITH_NODE}
+STOPS = {Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.METRICS_END}
 STARTS = {Verb.START, Verb.HA_RESTART, Verb.HA_RECOVERY, Verb.REBOOT}
 # What a user does to one guest. An answer that says nothing of omissions lists all of these.
 ACTIONS = {Verb.CREATE, Verb.DESTROY, Verb.START, Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.MIGRATE}
@@ -81,6 +81,8 @@ def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
         if _is_listed(case, crashes, _find_power_loss(case, fact)):
             return True
     verbs = {fact.verb}
+    if fact.verb in (Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.POWER_LOSS):
+        verbs.add(Verb.METRICS_END)
     if fact.verb is Verb.EXIT:
         verbs |= {Verb.HA_RESTART, Verb.DOWN_WITH_NODE}
     elif fact.verb in OUTAGES:
@@ -122,7 +124,7 @@ def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
         return
     claims = [claim for event in case.events for claim in parse_event(case, event)]
     stops = [fact for fact in case.history.facts if fact.verb is Verb.DOWN_WITH_NODE]
-    lists = [claim for claim in claims if Verb.STOP_BEFORE_CRASH in claim.verbs]
+    lists = [claim for claim in claims if claim.verbs & {Verb.STOP_BEFORE_CRASH, Verb.METRICS_END}]
     times = {fact.span.start for fact in stops if _is_listed(case, lists, fact)}
     for fact in stops:
         is_due = fact.span.start in times and fact.guest.exists and case.sees_all_tasks(0)

@@ -52,7 +52,8 @@ def _check_machine_was_on_node(case: Case, text: str, claims: list[Claim]) -> It
     if not (guest := case.selected):
         return
     for claim in claims:
-        for node in claim.subjects if claim.verbs & NODE_EVENTS else ():
+        is_node_event = claim.verbs & {*NODE_EVENTS, Verb.METRICS_END}
+        for node in (s for s in claim.subjects if is_node_event and isinstance(s, str)):
             spans = [f.span for f in case.history.facts if f.verb in NODE_EVENTS and f.node == node]
             spans = [span for span in spans if span.touches(claim.span.widen(CLOCK_TOLERANCE))]
             if spans and not any(guest.was_on(node, span) for span in spans):
@@ -76,8 +77,18 @@ def _check_fields_agree_with_text(case: Case, event: Row) -> Iterator[Fault]:
     is_range = stated and stated.seconds > MINUTE and event["end_time"]
     if is_range and span.end - stated.end > MAX_UNSTATED_SECONDS:
         yield Fault("the range ends long before the event's end_time", text, span)
-    if case.period and not span.touches(case.period.widen(case.find_step(span.start))):
+    period = case.period and case.period.widen(case.find_step(span.start))
+    if period and not _extend_over_gap(case, event).touches(period):
         yield Fault("the event is outside the period", text, span)
+
+
+def _extend_over_gap(case: Case, event: Row) -> Span:
+    """Return an event's span. The end of a node's metrics concerns the time until its boot."""
+    span = find_event_span(event)
+    if not any(Verb.METRICS_END in claim.verbs for claim in parse_event(case, event)):
+        return span
+    boots = (uptime.start for uptime in case.history.nodes[event["node"]].uptimes)
+    return Span(span.start, next((time for time in boots if time > span.end), case.history.now))
 
 
 def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:

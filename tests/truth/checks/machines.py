@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from tests.support.replay import Row
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault
-from tests.truth.checks.claims import Claim, Subject, parse_claims
+from tests.truth.checks.claims import Claim, Subject, list_metrics_ends, parse_claims
 from tests.truth.checks.events import check_claims
 from tests.truth.cluster.history import DAY, MINUTE, Guest, Span, Verb
 from tests.truth.proxmox import inventory
@@ -67,19 +67,24 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
         yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
     else:
         stop = Span(guest.runs[-1].end, guest.runs[-1].end)
-        tolerance = 2 * MINUTE + case.parse_margin(row.get("off_since_time") or "", stop.start)
-        times = [stop.start]
-        if phrases.OR_LATER.search(row.get("off_since_time") or ""):
-            times += _list_contact_losses_in_last_run(case, guest)
-        if off_since and all(abs(off_since - time) > tolerance for time in times):
+        if off_since and not _is_time_of_stop(case, row, guest, stop.start):
             yield Fault("the machine stopped at another time", text, stop, guest.vm_id)
         default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], stop)
         yield from check_claims(case, text, parse_claims(case, cause, default))
 
 
-def _list_contact_losses_in_last_run(case: Case, guest: Guest) -> list[int]:
-    losses = (f for f in case.history.facts if (f.guest, f.verb) == (guest, Verb.CUT_OFF_WITH_NODE))
-    return [loss.span.start for loss in losses if guest.runs[-1].has(loss.span.start)]
+def _is_time_of_stop(case: Case, row: Row, guest: Guest, stop: int) -> bool:
+    """With a range, `off_since` is the time of the last row, or of the machine's later start."""
+    off_since, text = row["off_since"], row.get("off_since_time") or ""
+    if not phrases.STOP_RANGE.search(text):
+        return abs(off_since - stop) <= 2 * MINUTE + case.parse_margin(text, stop)
+    times = [fact.span.start for fact in list_metrics_ends(case, Subject(guest.vm_id))]
+    times += [run.start for run in guest.runs[-1:]]
+    # The tools count on only two thirds of the time that the day's data has in version 8.
+    age = case.history.now - off_since
+    tolerance = 2 * MINUTE + case.find_step_of_stops(off_since - age // 2)
+    is_measured = any(abs(off_since - time) <= tolerance for time in times)
+    return is_measured and case.parse_span(text).widen(MINUTE).has(stop)
 
 
 def _check_unconfirmed_stop(case: Case, row: Row, guest: Guest, text: str) -> Iterator[Fault]:
@@ -88,8 +93,7 @@ def _check_unconfirmed_stop(case: Case, row: Row, guest: Guest, text: str) -> It
     if not case.sees_all_tasks(time - DAY):
         holders = [other for other in case.history.guests if other.vm_id == guest.vm_id]
         processes = [span for g in holders for span in (*g.runs, *g.backup_processes)]
-    tolerance = 2 * MINUTE + case.parse_margin(row["off_since_time"], time)
-    if all(abs(time - process.end) > tolerance for process in processes):
+    if not any(_is_time_of_stop(case, row, guest, process.end) for process in processes):
         yield Fault("nothing stopped at that time", text, Span(time, time), guest.vm_id)
 
 

@@ -22,7 +22,10 @@ _BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 NODE_PHRASES: dict[str, set[Verb]] = {
     rf"losing node {_NODES}": _OUTAGE,
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
-    rf"{_NODES} went down or lost contact without a shutdown": {Verb.CRASH, Verb.CONTACT_LOSS},
+    rf"the metrics of {_NODES}(?: ended)?": {Verb.METRICS_END},
+    r"the node still ran .* \(it began a task\)": {Verb.TASK_START},
+    r"the node still ran .* \(it finished a task\)": {Verb.TASK_END},
+    r"^later went offline without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:was|were) offline at the due time": _OUTAGE | {Verb.DISCONNECTION},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
@@ -55,7 +58,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"Reset or restarted again and again": {Verb.REBOOT, Verb.SHUTDOWN, Verb.FORCE_STOP},
     r"stopped (?:then|when node.*) or just before": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
     r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
-    r"stopped (?:on \S+ )?at about \S+ or later$": {Verb.DOWN_WITH_NODE, Verb.STOP_BEFORE_CRASH},
+    r"and of .* ended": {Verb.METRICS_END},
     r"went down with the node, or while the node reported no metrics": _WITHOUT_TASK,
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
         Verb.DOWN_WITH_NODE,
@@ -103,7 +106,9 @@ BY_HA = re.compile(r"(?<!through )(?<!asked )\bHA\b")
 BY_JOB = re.compile(r"[Bb]ackup job")
 ONLY_ERROR = re.compile(r'(?<!last error): "([^"]*)"')
 QUOTE = re.compile(r'"[^"]*"')
-CLAUSE_END = re.compile(r"; |\.(?: |$)| \| |, and (?=booted)")
+CLAUSE_END = re.compile(
+    r"; |\.(?: |$)| \| |, and (?=booted|later went offline without)|, but (?=the node still ran)"
+)
 TIME = re.compile(
     r"(?:(?P<day>[Tt]oday|[MTWFS][a-z]{2}|\d{4}-\d\d-\d\d) (?:at )?(?:about )?)?"
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
@@ -112,7 +117,7 @@ RANGE_JOINER = re.compile(r" (?:to|and) ")
 COUNT = re.compile(r"(?P<least>\d+) (?:or more )?times|twice")
 BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
-OR_LATER = re.compile(r"or later")  # the time is that of the stop, or of a loss of contact
+STOP_RANGE = re.compile(r"^some time between")
 AT_LEAST = re.compile(r"[Aa]t least|or more")
 # What an answer may say only if a response was lost, a node is offline or a list was cut.
 QUALIFIER = re.compile(
@@ -210,6 +215,8 @@ NO_CLAIM = (
     r"its addresses and disk usage are not requested while it is locked$",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
+    r"as after a crash, reset or power failure",
+    r"as after (?:a crash, a power failure or )?a lost network$",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
     r"^Only Proxmox's own packages were checked.*",
     r"how full the storages were in this period: only their current usage is read",

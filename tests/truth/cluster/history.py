@@ -167,7 +167,6 @@ class Verb(Enum):
     DOWN_WITH_NODE = auto()  # in a power loss
     STOP_BEFORE_CRASH = auto()  # lasts from a stop to its node's power loss, minutes later
     SHUTDOWN_WITH_NODE = auto()
-    CUT_OFF_WITH_NODE = auto()  # the guest runs on, until the node is reset
     HA_RESTART = auto()
     HA_RECOVERY = auto()
     # Nodes
@@ -176,12 +175,15 @@ class Verb(Enum):
     POWER_LOSS = auto()  # lasts until the next boot
     CRASH = auto()  # the moment at which a power loss begins
     BOOT_AFTER_CRASH = auto()  # the moment at which it ends
-    CONTACT_LOSS = auto()  # the moment at which a node is cut off, until it is reset
-    DISCONNECTION = auto()  # lasts from then until the reset
+    DISCONNECTION = auto()  # the node is cut off, until it is reset
     BULK_START = auto()
     BULK_SHUTDOWN = auto()
     BACKUP_TASK = auto()
     OSD_REMOVAL = auto()
+    # These are not recorded, but derived from the measurements and the tasks.
+    METRICS_END = auto()  # of a node, or of a running guest
+    TASK_START = auto()
+    TASK_END = auto()
 
 
 class Fact(NamedTuple):

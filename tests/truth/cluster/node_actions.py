@@ -114,10 +114,6 @@ def lose_contact_until_reset(sim: Simulation, node: Node, seconds: int) -> None:
     """Let the network card of a member without HA hang. The node and its guests keep running."""
     node.disconnections.append(span := Span(sim.time, sim.time + seconds))
     sim.history.facts.append(Fact(Verb.DISCONNECTION, span, node.name))
-    sim.history.facts.append(Fact(Verb.CONTACT_LOSS, Span(sim.time, sim.time), node.name))
-    for guest in sim.history.list_guests(node.name):
-        if guest.is_running:
-            sim.record(Verb.CUT_OFF_WITH_NODE, guest, sim.time)
     sim.schedule(span.end, lose_power, node, RESET_SECONDS)
 
 
