@@ -7,6 +7,8 @@ from ..cluster.storage.storages import fetch_zfs_node_names
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
+from ..diagnostics.usage.figures import lacks_much_data
+from ..diagnostics.usage.gaps import format_gap
 from ..diagnostics.usage.network_silence import describe_network_silences
 from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
@@ -42,6 +44,9 @@ def fetch_cluster_usage(context: RuleContext, period: Span) -> ClusterUsage:
                 usage.has_zfs_cache = True
             if silences := analysis.nodes[path].network_silences:
                 usage.network_silence = describe_network_silences(silences, times)
+            gap = analysis.nodes[path].longest_gap
+            if gap and lacks_much_data(usage, period.duration, analysis.resolution):
+                usage.longest_gap = format_gap(gap, period, times)
             nodes[node] = usage
         return ClusterUsage(nodes, analysis.peaks, analysis.resolution)
     return ClusterUsage({}, [])

@@ -38,6 +38,7 @@ CHECKS = (
     backups.check_failed_backups_are_reported,
     usage.check_machine_usage,
     usage.check_node_usage,
+    usage.check_longest_gaps,
     usage.check_stated_shares,
     usage.check_ranked_figures,
     usage.check_ranking,

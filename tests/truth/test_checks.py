@@ -197,7 +197,13 @@ def stopped_in_gap(hour: int, times: str) -> Row:
     return machine(name="web-00", node="pve2", off_since=off_since, off_since_time=times)
 
 
+def node_with_gap(times: str) -> Row:
+    return {"nodes": [{"node": "pve2", "status": "online", "usage": {"longest_gap": times}}]}
+
+
 TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
+    "long gap": [node_with_gap(f"{s} to today 08:00") for s in ("04:00", "the period's start")],
+    "short gap": [node_with_gap(f"today 04:00 to today {end}") for end in ("08:00", "07:00")],
     "crash": [event(4, text) for text in (ENDED, "pve2 went down without a shutdown")],
     "early end": [event(hour, ENDED) for hour in (4, 3)],
     "late end": [event(hour, f"{ENDED}, as after a lost network") for hour in (4, 8)],

@@ -33,6 +33,7 @@ def at(hour, minute=0):
 
 
 LOSS, RESET, NOW = at(16, 30), at(20, 11) + 10, at(22)
+AFTERNOON = Span(at(12), at(21))
 NO_LOSS = Loss()  # of responses
 WEB = "VM 100 (web-00)"
 ENDED = f"the metrics of pve2 and of its guest {WEB} ended"
@@ -339,7 +340,7 @@ def test_without_a_last_row_the_node_went_down_after_its_last_task(ask):
 def test_coarse_rows_give_the_measurement_with_two_times(ask, version, now, times, stop):
     sim = build_cluster(version=version, now=now)
     hang_card(sim)
-    events = ask(sim, period=Span(at(12), at(21))).data["done"]
+    events = ask(sim, period=AFTERNOON).data["done"]
     assert events[0] == f"Between {times} {ENDED}, {ANY_CAUSE}."
     assert_range(ask, sim, f"between {stop}")
 
@@ -511,3 +512,62 @@ def test_the_node_of_a_missed_backup_was_offline_only_after_its_last_task(
     text = ask(sim).text
     assert "was last due at 19:00" in text
     assert ("pve2 was offline at the due time." in text) is was_offline
+
+
+def ask_for_gap(ask, sim, period=AFTERNOON):
+    """Return the longest gap of pve2, which the text and the structured content must share."""
+    answer = ask(sim, period=period)
+    usage = next(node["usage"] for node in answer.data["nodes"] if node["node"] == "pve2")
+    gap = usage.get("longest_gap")
+    line = next(line for line in answer.text.splitlines() if line.startswith("- pve2 ("))
+    assert line.partition(" of the period; longest gap: ")[2] == (gap or "")
+    return gap
+
+
+@pytest.mark.parametrize("is_rebooted", [False, True])
+def test_a_nodes_usage_has_the_times_of_a_gap_that_is_no_event(ask, is_rebooted):
+    sim = build_cluster()
+    node = sim.history.nodes["pve2"]
+    node.disconnections.append(Span(LOSS, at(20, 13)))
+    if is_rebooted:
+        sim.schedule(RESET, node_actions.shut_down, node, 30)
+    assert ask_for_gap(ask, sim) == "today 16:30 to today 20:13"
+    events = ask(sim, period=AFTERNOON).data["timeline"]
+    assert [event["time"] for event in events] == ([RESET] if is_rebooted else [])
+    assert "longest gap" not in ask(sim, "web-00", AFTERNOON).text
+
+
+@pytest.mark.parametrize(
+    ("gaps", "longest"),
+    [
+        ([(13, 14), (15, 17), (18, 19)], "today 15:00 to today 17:00"),
+        ([(10, 14)], "the period's start to today 14:00"),
+        ([(19, 21.5)], "today 19:00 to the period's end"),
+        ([(14, 14.25)], None),
+        ([(11, 21.5)], None),
+    ],
+    ids=["several", "at the start", "at the end", "under 3%", "no row at all"],
+)
+def test_a_nodes_usage_has_only_its_longest_gap(ask, gaps, longest):
+    sim = build_cluster()
+    for start, end in gaps:
+        sim.history.nodes["pve2"].disconnections.append(Span(int(at(start)), int(at(end))))
+    assert ask_for_gap(ask, sim) == longest
+
+
+def test_the_gap_of_a_new_node_begins_with_the_period(ask):
+    sim = build_cluster(start=at(14))
+    assert ask_for_gap(ask, sim) == "the period's start to today 14:01"
+
+
+def test_a_gap_that_ends_today_says_so(ask):
+    sim = build_cluster(now=at(34))
+    sim.history.nodes["pve2"].disconnections.append(Span(LOSS, at(32)))
+    assert ask_for_gap(ask, sim, Span(at(12), at(34))) == "Sun 16:30 to today 08:00"
+
+
+@pytest.mark.parametrize("hours", [(), (14, 16, 18)], ids=["the newest", "several"])
+def test_single_missing_rows_get_no_times(ask, hours):
+    sim = build_cluster(version=8, now=NOW + 25 * MINUTE)
+    sim.history.nodes["pve2"].disconnections += [Span(at(hour), at(hour, 30)) for hour in hours]
+    assert ask_for_gap(ask, sim, Span(at(12), sim.history.now)) is None

@@ -7,6 +7,7 @@ from ...text.formatting import format_bytes, format_percent, format_rate, join_p
 from ...text.period import Span
 from ...text.times import MINUTE, TimeFormatter
 from .changes import Steps
+from .gaps import MAX_UNMENTIONED_ROWS
 from .samples import Metric, UsageSummary
 
 # The metrics of Usage. Their values are the prefixes of its fields.
@@ -19,7 +20,6 @@ METRIC_LABELS = {
 }
 LABELS = METRIC_LABELS | {Metric.CORES: "CPU", Metric.MEMORY_RATIO: "memory"}
 FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
-MAX_UNMENTIONED_ROWS = 1.5  # the newest RRD row is unfinished, and the one before may be unwritten
 NEARLY_ALL = 0.97  # of a period
 ON_NODE = "on the node"
 MIN_MEMORY_DIFFERENCE = 512 * 1024**2  # inside a VM and on its node; QEMU itself needs some memory
@@ -92,15 +92,20 @@ def format_data_limits(usage: Usage, period: Period) -> str:
     """Say if the figures describe only a part of the period, or a longer time."""
     if not usage.coverage:
         return "no data for this period"
-    missing = 1 - usage.coverage
-    missing_rows = missing * (period.until - period.since) / (period.resolution or MINUTE)
     return join_present(
         usage.covers and f"figures for {usage.covers}, because no finer data remains",
-        missing >= 1 - NEARLY_ALL
-        and missing_rows > MAX_UNMENTIONED_ROWS
-        and f"no data for {format_percent(missing)} of the period",
+        lacks_much_data(usage, period.until - period.since, period.resolution)
+        and f"no data for {format_percent(1 - usage.coverage)} of the period",
+        usage.longest_gap and f"longest gap: {usage.longest_gap}",
         separator="; ",
     )
+
+
+def lacks_much_data(usage: Usage, period_seconds: float, resolution: int | None) -> bool:
+    """Whether enough data of a period is missing to mention that."""
+    missing = 1 - usage.coverage
+    missing_rows = missing * period_seconds / (resolution or MINUTE)
+    return missing >= 1 - NEARLY_ALL and missing_rows > MAX_UNMENTIONED_ROWS
 
 
 def format_running_share(usage: Usage) -> str:

@@ -16,6 +16,7 @@ from ...transport.connection import parse_node_from_path
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
+from .gaps import find_longest_gap
 from .network_silence import NetworkSilences, detect_network_silences
 from .peaks import Peak, detect_peaks, rank_peaks
 from .root_disk import RootDisk, parse_root_disk
@@ -53,6 +54,7 @@ class Record(NamedTuple):
     root_disk: RootDisk | None = None
     silence: Span | None = None
     network_silences: NetworkSilences | None = None  # only of a node
+    longest_gap: Span | None = None  # only of a node
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
@@ -93,8 +95,13 @@ def fetch_node_records(
         highest = maxima.get(path)
         peaks.append(detect_peaks(parse_node_from_path(path), samples, summary, highest))
         exact = summary.with_maxima(summarize(highest)) if highest else summary
-        silences = detect_network_silences(samples)
-        records[path] = Record(exact, detect_steps(samples), {}, network_silences=silences)
+        records[path] = Record(
+            exact,
+            detect_steps(samples),
+            {},
+            network_silences=detect_network_silences(samples),
+            longest_gap=find_longest_gap(samples),
+        )
     return records, rank_peaks(peaks)
 
 

@@ -184,6 +184,9 @@ RUNNING_TASKS = re.compile(r"Running: [^.]*")
 NETWORK_SILENCE = re.compile(
     r"the node was running, but Proxmox counted nothing sent by the node's own network cards: [^;]*"
 )
+LONGEST_GAP = re.compile(r"longest gap: [^;]*")
+GAP_FROM_START = re.compile(r"^the period's start")
+GAP_TO_END = re.compile(r"the period's end$")
 EARLIER_TIMES = re.compile(r"and (?P<count>\d+) earlier times?")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 
@@ -193,6 +196,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
+    LONGEST_GAP,
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,

@@ -133,6 +133,23 @@ def check_node_usage(case: Case) -> Iterator[Fault]:
             yield Fault(f"the CPU was between {min(levels)} and {max(levels)}", text, case.period)
 
 
+def check_longest_gaps(case: Case) -> Iterator[Fault]:
+    """A row can lack up to half of its time, so each edge of a gap can be off by a step."""
+    for row in case.get_list("nodes"):
+        if not (text := (row.get("usage") or {}).get("longest_gap")):
+            continue
+        times = case.parse_times(text)
+        start = case.period.start if phrases.GAP_FROM_START.search(text) else times[0]
+        end = case.period.end if phrases.GAP_TO_END.search(text) else times[-1]
+        stated, margin = Span(start, end), case.find_step(case.period.start) + MINUTE
+        statement = f"{row['node']}: longest gap {text}"
+        if any(part.seconds > margin for part in _list_measured(case, row["node"], stated)):
+            yield Fault("the node has data in that time", statement, stated)
+        gaps = (Span(s.start, s.end) for s in case.api.list_segments(row["node"]) if not s.values)
+        if max(map(case.period.overlap, gaps)) > stated.seconds + 2 * margin:
+            yield Fault("the node has a longer gap", statement, stated)
+
+
 def check_stated_shares(case: Case) -> Iterator[Fault]:
     """Check "ran about 40% of the period" in the text, which is about the guest named last."""
     text = case.answer.text
