@@ -571,3 +571,51 @@ def test_single_missing_rows_get_no_times(ask, hours):
     sim = build_cluster(version=8, now=NOW + 25 * MINUTE)
     sim.history.nodes["pve2"].disconnections += [Span(at(hour), at(hour, 30)) for hour in hours]
     assert ask_for_gap(ask, sim, Span(at(12), sim.history.now)) is None
+
+
+def find_notice(answer):
+    (notice,) = (problem for problem in answer.data["attention"] if " stopped " in problem)
+    return notice
+
+
+def test_the_notice_says_why_the_boot_did_not_start_a_guest(ask):
+    sim = build_cluster()
+    hang_card(sim)
+    assert find_notice(ask(sim)).endswith(
+        "pve2 booted at 20:11 (2 h ago). Start at boot is off. Ask the user whether it should be "
+        "running."
+    )
+
+
+@pytest.mark.parametrize(
+    ("lost", "remark"), [("/config$", ""), ("/101/config$", f" Start at boot is off for {WEB}.")]
+)
+def test_start_at_boot_is_not_called_off_if_the_configuration_is_unread(ask, lost, remark):
+    sim = build_cluster()
+    guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True).onboot = False
+    hang_card(sim)
+    notice = find_notice(ask(sim, loss=Loss(lost, 1)))
+    assert notice.endswith(f"(2 h ago).{remark} Ask the user whether they should be running.")
+
+
+@pytest.mark.parametrize(("reboot", "has_remark"), [(at(12), False), (at(18), True)])
+def test_start_at_boot_is_mentioned_only_if_a_boot_followed_the_stop(ask, reboot, has_remark):
+    sim = build_cluster()
+    guest = sim.history.guests[0]
+    sim.schedule(at(11), guest_actions.stop, guest, "bob@pve")
+    sim.schedule(at(13), guest_actions.start, guest, "bob@pve")
+    sim.schedule(LOSS, guest_actions.exit_without_task, guest)
+    sim.schedule(reboot, node_actions.shut_down, sim.history.nodes["pve2"], 30)
+    notice = find_notice(ask(sim))
+    assert "stopped at about 16:30 (6 h ago): no stop task in Proxmox, so the guest" in notice
+    assert ("Start at boot is off." in notice) is has_remark
+
+
+def test_start_at_boot_is_not_mentioned_for_a_guest_that_ha_manages(ask):
+    sim = build_cluster()
+    hang_card(sim)
+    sim.run_until(NOW)
+    sim.history.guests[0].ha_state = "stopped"
+    for answer in ask(sim), ask(sim, "web-00"):
+        assert "Node pve2 booted at 20:11" in answer.text
+        assert "Start at boot" not in answer.text

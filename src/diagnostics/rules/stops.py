@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator
 
-from ...cluster.guests.config import fetch_onboot_ids
+from ...cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ...cluster.guests.recurring_stops import fetch_recurring_stops
 from ...cluster.guests.unwanted_stops import (
     ONBOOT_GAP_LABEL,
     fetch_lasting_stops,
     fetch_unwanted_stops,
 )
+from ...cluster.history.boots import fetch_next_boot
 from ...cluster.history.running_tasks import probe_excused_by_task
 from ...cluster.history.stops import Stop, StopCause
 from ...cluster.tasks.failure_reasons import normalize_error
@@ -128,6 +129,7 @@ def _check_unexpected_stops(
         if starts_at_boot:
             text += f" {inflect(machines, 'It is', 'They are')} set to start at boot."
         else:
+            text += _explain_start_at_boot_off(context.fetch_history(), group)
             text += f" Ask the user whether {inflect(machines, 'it', 'they')} should be running."
         starts = [] if error is None else [failures[machine.vm_id] for machine in machines]
         if starts:
@@ -144,6 +146,24 @@ def _check_unexpected_stops(
         )
         severity = Severity.WARNING if starts_at_boot else Severity.NOTICE
         yield Finding(severity, text, [start.task.end_time for start in starts])
+
+
+def _explain_start_at_boot_off(history: TaskHistory, stops: list[Stop]) -> str:
+    """Say why a boot did not start the machines, with a leading space.
+
+    The option has no effect on a machine that HA manages, but such a machine has an excuse.
+    """
+    configs = fetch_configs(history.reader, (stop.machine for stop in stops))
+    machines = [
+        stop.machine
+        for stop in stops
+        if (config := configs.get(stop.machine.vm_id)) and not config.starts_at_boot
+        if fetch_next_boot(history, stop.machine.node, stop.bounds[0])
+    ]
+    if not machines:
+        return ""
+    names = "" if len(machines) == len(stops) else f" for {format_names_or_ids(machines)}"
+    return f" Start at boot is off{names}."
 
 
 def _explain_running_tasks(reader: ClusterReader, machines: list[Machine]) -> str:
