@@ -137,7 +137,7 @@ def test_the_history_of_a_guest_that_stayed_off_has_the_range(ask):
     sim = build_cluster()
     hang_card(sim)
     assert [event["text"] for event in ask(sim, "web-00").data["timeline"][-3:]] == [
-        f"Today at about 16:30 the metrics of pve2 ended, {ANY_CAUSE}.",
+        f"Today at about 16:30 {ENDED}, {ANY_CAUSE}.",
         f"Between today 16:30 and 20:11 {OWN_STOP}",
         f"Today 20:11 pve2 booted {UNCLEAN}.",
     ]
@@ -370,6 +370,15 @@ def test_with_coarse_rows_the_ten_minutes_count_from_the_latest_end(ask, boot, l
     event = ask(sim).data["done"][0]
     assert event.startswith(f"Between 16:00 and {latest} pve2 went down without a shutdown")
     assert_range(ask, sim, f"between 16:00 and {stop}")
+
+
+def test_the_last_hours_finer_rows_do_not_give_the_row_another_range(ask):
+    sim = build_cluster(version=8, now=at(17, 25))
+    cut_power(sim, start=at(16, 35), end=at(17, 5) + 10)
+    details = ask(sim, "web-00")
+    assert "Between today 16:00 and 17:00 pve2 went down" in details.text
+    assert details.data["machines"][0]["off_since"] == at(16, 35)
+    assert_range(ask, sim, "between 16:00 and 17:05 (1 h to 19 min ago)")
 
 
 def test_a_boot_that_leaves_no_row_does_not_repeat_the_measurement(ask):

@@ -27,7 +27,7 @@ from ..tasks.task_lists import (
     find_last_failed_start,
 )
 from ..tasks.task_types import Operation
-from .boots import fetch_boots, fetch_next_boot
+from .boots import fetch_boots, fetch_next_boot, probe_booting
 from .initiators import (
     Initiator,
     fetch_boot_time_after_step,
@@ -151,7 +151,29 @@ def fetch_last_stops(
     stops += [stop for stop in _fetch_stops(history, resumed, timeframes) if stop.time]
     stops += _fetch_stops_after_failures(history, stops, timeframes)
     by_vm_id = {stop.machine.vm_id: stop for stop in stops}
+    if "hour" in timeframes:
+        by_vm_id |= _fetch_ranges_from_day(history, by_vm_id.values())
     return [by_vm_id[vm_id] for vm_id in sorted(by_vm_id)]
+
+
+def _fetch_ranges_from_day(history: TaskHistory, stops: Iterable[Stop]) -> dict[int, Stop]:
+    """Return the recent stops that have a range by vm_id, each with that of the day's data.
+
+    The finding and the node's event use that data, which is coarser in Proxmox VE 8. A machine on a
+    booting node has no finding, so its data is not worth a request.
+    """
+    ranged = [
+        stop
+        for stop in stops
+        if stop.time_range and stop.time > history.reader.now - DAY
+        if not probe_booting(history, stop.machine.node)
+    ]
+    from_day = _fetch_stops(history, [(stop.machine, stop.run) for stop in ranged], ["day"])
+    ranges = {stop.machine.vm_id: stop.time_range for stop in from_day}
+    return {
+        stop.machine.vm_id: stop._replace(time_range=ranges[stop.machine.vm_id] or stop.time_range)
+        for stop in ranged
+    }
 
 
 def find_run_after_rollback(history: TaskHistory, stop: Stop) -> Run | None:

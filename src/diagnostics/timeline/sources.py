@@ -261,19 +261,21 @@ def _build_stop_entries(
             if stop.expired_request:
                 entry.type = InferredEvent.LATE_STOP
                 entry.cause = describe_late_stop(stop, stop.expired_request)
-            if loss and _is_part_of_loss(scope, stop, loss):
+            if loss and not _was_started_in_gap(stop, loss):
                 loss.subtasks.append(entry)
-            else:
+            if not loss or _needs_stop_entry(scope, stop, loss):
                 entries.append(entry)
     return entries
 
 
-def _is_part_of_loss(scope: TimelineScope, stop: Stop, loss: Entry) -> bool:
-    """Whether the line about a node's loss is enough for the stop of one of its machines."""
-    if stop.time_range and stop.machine.is_off and scope.vm_ids is not None:
-        return False  # a machine's history has the range of its row
-    was_started_later = stop.run.start > loss.time + RRD_TOLERANCE
-    return not (loss.is_measurement and was_started_later)
+def _was_started_in_gap(stop: Stop, loss: Entry) -> bool:
+    return loss.is_measurement and stop.run.start > loss.time + RRD_TOLERANCE
+
+
+def _needs_stop_entry(scope: TimelineScope, stop: Stop, loss: Entry) -> bool:
+    """Whether a stop needs its own line. The end of the metrics does not say when it happened."""
+    is_selected_and_off = scope.vm_ids is not None and stop.machine.is_off
+    return _was_started_in_gap(stop, loss) or (loss.is_measurement and is_selected_and_off)
 
 
 def _fetch_restarts_without_task(scope: TimelineScope) -> Iterator[Entry]:
