@@ -65,7 +65,7 @@ class Outage(NamedTuple):
 
     @property
     def latest_onset(self) -> float:
-        """The latest time at which the node can have gone down or, if offline, had contact."""
+        """The latest possible onset. For an offline node that ran on, this is its last task."""
         if self.onset is not Onset.AFTER_LAST_ROW:
             return self.window.latest
         return self.boot.time if self.boot else self.silent_since

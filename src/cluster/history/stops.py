@@ -400,11 +400,8 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     stop = Stop(machine, run, StopCause.UNKNOWN, window.time, window=window)
     if run.ending is Ending.UNKNOWN and run.node not in history.indexes:
         return stop._replace(time=0)  # backups and short runs mislead without their tasks
-    may_lack_task = _may_lack_stop_task(history, run, window)
-    # If tasks are missing, only a gap in its rows shows that the machine was on that node.
-    if not may_lack_task or window.metrics_end < window.latest:
-        stop = stop._replace(time_range=fetch_range_until_boot(history, run.node, window))
-    if may_lack_task:
+    stop = stop._replace(time_range=_fetch_time_range(history, run, window))
+    if _may_lack_stop_task(history, run, window):
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
     if machine.lock == "suspended" and is_last:  # a VM never hibernates without a task
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
@@ -427,6 +424,14 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if not (window.time or run in fetch_runs(history, machine)):
         return _classify_stop_without_run(history, stop, window)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def _fetch_time_range(history: TaskHistory, run: Run, window: StopWindow) -> Span | None:
+    """If tasks are missing, only a gap in its rows links a machine's stop to the node's boot."""
+    has_gap = window.metrics_end < window.latest
+    if _may_lack_stop_task(history, run, window) and not has_gap:
+        return None
+    return fetch_range_until_boot(history, run.node, window)
 
 
 def _classify_stop_without_run(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop:
