@@ -1,4 +1,4 @@
-"""When each storage will be full, or else how its usage has changed.
+"""When each storage will be full if its growth continues, or else how its usage has changed.
 
 The input is a storage's RRD data, from `storage/history`. Read the modules in this order:
 
@@ -12,6 +12,7 @@ The input is a storage's RRD data, from `storage/history`. Read the modules in t
 `series` has the measurements that they share. The terms are:
 
 - date: the whole days until the free space runs out, as in `Storage.full_in_days`.
+- basis: the measured growth behind a date, and the rate that the date assumes.
 - week, month: the RRD rows of that timeframe. They hold averages, unless they are called maxima.
 - peak: the highest usage in a period. A backup's peak recurs with each run of its job.
 - rise: the increase of the peak from one period to the next.

@@ -26,7 +26,7 @@ from ...text.times import DAY, WEEK
 from ...transport.reader import ClusterReader
 from ..storage.history import History, build_history_endpoint, fetch_history
 from ..storage.shared_space import get_free_space, is_same_file_system
-from .series import measure_largest_fall
+from .series import Basis, measure_largest_fall
 
 MONTH_OF_MAXIMA = "month&cf=MAX"
 MIN_USAGE_RATIO = 0.5
@@ -49,11 +49,13 @@ class BackupPeak(NamedTuple):
     Attributes:
         swing: The bytes that the peak takes and gives back.
         days: The whole days until the peak reaches the storage's size.
+        basis: The measured loss of free space.
     """
 
     storage: Storage
     swing: float
     days: int
+    basis: Basis
 
 
 def find_peak_candidates(storages: list[Storage], weeks: list[History]) -> Iterator[Candidate]:
@@ -63,7 +65,7 @@ def find_peak_candidates(storages: list[Storage], weeks: list[History]) -> Itera
         if has_fallen and storage.fullness >= MIN_USAGE_RATIO:
             # A call about machines has only the week of the directory that holds their disks.
             for other in storages:
-                if _holds_archives(other) and is_same_file_system(storage, other):
+                if holds_archives(other) and is_same_file_system(storage, other):
                     yield Candidate(other, week)
 
 
@@ -80,7 +82,7 @@ def fetch_peaks(reader: ClusterReader, candidates: list[Candidate]) -> Iterator[
                 yield peak
 
 
-def _holds_archives(storage: Storage) -> bool:
+def holds_archives(storage: Storage) -> bool:
     return "backup" in storage.content and storage.type != "pbs"
 
 
@@ -93,7 +95,8 @@ def _find_peak(storage: Storage, week: History, maxima: History) -> BackupPeak |
     free_at_peaks = [min(row.free for row in window) for window in windows]
     free_between_peaks = [max(row.free for row in window) for window in windows]
     # A peak that has hit the size rises no more.
-    weekly_loss = max(_measure_weekly_loss(free_at_peaks), _measure_weekly_loss(free_between_peaks))
+    free_by_week = max(free_at_peaks, free_between_peaks, key=_measure_weekly_loss)
+    weekly_loss = _measure_weekly_loss(free_by_week)
     if swing < MIN_SWING_RATIO * free or weekly_loss <= 0:
         return None
     room = max(
@@ -101,7 +104,9 @@ def _find_peak(storage: Storage, week: History, maxima: History) -> BackupPeak |
         free_at_peaks[1] - weekly_loss,  # the last week's peak may have been a one-off
         free - swing,  # space may have been freed since
     )
-    return BackupPeak(storage, swing, days=int(room / weekly_loss * WEEK / DAY))
+    loss = free_by_week[-1] - free_by_week[0]
+    basis = Basis(loss, days=7 * RECURRING_WEEKS, rate=weekly_loss / 7, is_loss=True)
+    return BackupPeak(storage, swing, int(room / weekly_loss * WEEK / DAY), basis)
 
 
 def _split_into_windows(maxima: History) -> list[History]:

@@ -6,11 +6,10 @@ peak of a backup storage can then bring that date forward.
 """
 
 import math
-from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple
 
-from ...models import Storage
+from ...models import Storage, UsageGrowth
 from ...transport.reader import ClusterReader
 from ..storage.history import (
     History,
@@ -21,14 +20,19 @@ from ..storage.history import (
 from ..storage.shared_space import (
     fetch_sharers,
     fetch_storages_in_same_space,
-    get_free_space,
+    is_same_file_system,
     list_possible_sharers,
 )
-from ..storage.storages import list_node_storages
-from .backup_peaks import BackupPeak, fetch_peaks, find_peak_candidates, prefetch_maxima
+from .backup_peaks import (
+    BackupPeak,
+    fetch_peaks,
+    find_peak_candidates,
+    holds_archives,
+    prefetch_maxima,
+)
 from .growth import FORECAST_NOTICE_DAYS, Growth
 from .outlook import Outlook, build_outlook
-from .surges import Surge
+from .series import Basis
 from .trends import classify_usage_trend, select_last_week, summarize_past_usage
 
 # Above this usage, writes may fail at any moment, and "full in 20 days" would be misleading.
@@ -46,19 +50,15 @@ class Forecast(NamedTuple):
     """A storage with `full_in_days` or its trend filled in.
 
     Attributes:
-        surge: The surge behind the date, if any.
         is_filled_by_others: Whether other data is known to explain the date.
         growing_sharer: The name of the storage that holds this data, or "" if none does.
         peak: The peak that the date is for, if any.
-        weekly_loss: The bytes per week if the date rests on weekly steps, or else 0.
     """
 
     storage: Storage
-    surge: Surge | None = None
     is_filled_by_others: bool = False
     growing_sharer: str = ""
     peak: BackupPeak | None = None
-    weekly_loss: float = 0
 
 
 def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -66,16 +66,12 @@ def prefetch_histories(reader: ClusterReader, storages: list[Storage]) -> None:
 
 
 def fetch_forecasts(
-    reader: ClusterReader,
-    storages: list[Storage],
-    shows_every_date: bool,
-    too_full: Collection[tuple[str, str]] = (),
+    reader: ClusterReader, storages: list[Storage], shows_every_date: bool
 ) -> list[Forecast]:
     """Return a forecast for each storage, from a week of RRD data.
 
     The month's data is read where weekly steps, a weekly cycle or a peak could change the answer.
-    Without `shows_every_date`, the answer shows a date only in a finding. `too_full` has the nodes
-    and names of the storages whose space had no room for a backup. They get no good news.
+    Without `shows_every_date`, the answer shows a date only in a finding.
     """
 
     def has_shown_date(outlook: Outlook) -> bool:
@@ -84,7 +80,9 @@ def fetch_forecasts(
         return shows_every_date or _is_date_in_finding(outlook.storage, outlook.growth, storages)
 
     def needs_month(outlook: Outlook) -> bool:
-        return not outlook.surge and (has_shown_date(outlook) or _may_have_weekly_steps(outlook))
+        return not outlook.has_surge and (
+            has_shown_date(outlook) or _may_have_weekly_steps(outlook)
+        )
 
     prefetch_histories(reader, storages)
     weeks = [fetch_history(reader, s) if _needs_forecast(s, storages) else [] for s in storages]
@@ -110,7 +108,19 @@ def fetch_forecasts(
         for position, storage in enumerate(storages):
             if storage in space:
                 forecasts[position] = _date_by_peak(forecasts[position], peak)
-    return [_withhold_good_news(forecast, too_full) for forecast in forecasts]
+    return forecasts
+
+
+def has_good_news(storage: Storage) -> bool:
+    has_distant_date = (storage.full_in_days or 0) > FORECAST_NOTICE_DAYS
+    return has_distant_date or storage.usage_trend in ("steady", "falling")
+
+
+def withhold_good_news(storage: Storage) -> Storage:
+    """Remove what would reassure the reader about a space that had no room for a backup."""
+    if has_good_news(storage):
+        return replace(storage, full_in_days=None, usage_trend=None, growth=None)
+    return storage
 
 
 def rank_by_date(storage: Storage) -> float:
@@ -159,14 +169,14 @@ def _fetch_forecast(
     storage = outlook.storage
     if not _can_have_date(storage):
         return Forecast(storage)
+    storages = [other.storage for other in outlooks]
     space = [outlook, *_fetch_relevant_sharers(reader, outlook, outlooks)]
     growth = min((member.growth for member in space if member.growth), default=None)
     if growth and not any(_is_contradicted(growth, member) for member in space):
-        return _build_dated_forecast(outlook, growth, space)
+        return _build_dated_forecast(outlook, growth, space, storages)
     week = select_last_week(week, get_current_measurement(storage, reader.now))
     if growth and week:  # a withheld date must not become other good news, such as "steady"
         return Forecast(_add_trend(storage, "irregular", week))
-    storages = [other.storage for other in outlooks]
     if storage.fullness >= TREND_MIN_USAGE_RATIO and _needs_forecast(storage, storages):
         return Forecast(_add_trend(storage, classify_usage_trend(week), week))
     return Forecast(storage)
@@ -199,10 +209,23 @@ def _has_same_usage(first: Storage, second: Storage) -> bool:
     return math.isclose(first.used or 0, second.used or 0, rel_tol=SAME_USAGE_RATIO)
 
 
-def _build_dated_forecast(outlook: Outlook, growth: Growth, space: list[Outlook]) -> Forecast:
-    storage = replace(outlook.storage, full_in_days=growth.days, usage_trend="growing")
-    weekly_loss = 7 * growth.pace * get_free_space(storage) if growth.is_weekly else 0
-    forecast = Forecast(storage, outlook.surge, weekly_loss=weekly_loss)
+def _build_dated_forecast(
+    outlook: Outlook, growth: Growth, space: list[Outlook], storages: list[Storage]
+) -> Forecast:
+    """`space` begins with the `outlook`, so its own measurement is shown if it gives the date."""
+    source, shown = next(
+        (member.storage, member.growth)
+        for member in space
+        if member.growth and member.growth.days == growth.days
+    )
+    sharers = [member.storage for member in space]
+    sharers += [other for other in storages if is_same_file_system(other, outlook.storage)]
+    measured = replace(
+        _build_usage_growth(source, shown.basis),
+        is_in_steps=shown.is_weekly,
+        can_fill_during_backup=any(map(holds_archives, sharers)),
+    )
+    forecast = Forecast(_add_date(outlook.storage, growth.days, measured))
     min_pace = MIN_OWN_GROWTH_RATIO * growth.pace
     growing = [member.storage for member in space if member.own_pace > min_pace]
     if sharer := _choose_growing_sharer(outlook.storage, growing):
@@ -218,17 +241,26 @@ def _date_by_peak(forecast: Forecast, peak: BackupPeak) -> Forecast:
     is_relevant = peak.days <= FORECAST_NOTICE_DAYS if days is None else peak.days < days
     if not (is_relevant and _can_have_date(storage)):
         return forecast
-    storage = replace(storage, full_in_days=peak.days, usage_trend="growing", past_usage=None)
-    return Forecast(storage, peak=peak)
+    measured = _build_usage_growth(peak.storage, peak.basis)
+    measured = replace(measured, peak=round(peak.swing), can_fill_during_backup=True)
+    return Forecast(_add_date(storage, peak.days, measured), peak=peak)
 
 
-def _withhold_good_news(forecast: Forecast, too_full: Collection[tuple[str, str]]) -> Forecast:
-    storage = forecast.storage
-    has_distant_date = (storage.full_in_days or 0) > FORECAST_NOTICE_DAYS
-    is_good_news = has_distant_date or storage.usage_trend in ("steady", "falling")
-    if is_good_news and any(key in too_full for key in list_node_storages([storage])):
-        return Forecast(replace(storage, full_in_days=None, usage_trend=None))
-    return forecast
+def _build_usage_growth(source: Storage, basis: Basis) -> UsageGrowth:
+    return UsageGrowth(
+        storage=source.storage,
+        amount=round(basis.amount),
+        days=round(basis.days, 2),
+        is_loss_of_free_space=basis.is_loss,
+        level_days=basis.level_days,
+        assumed_per_day=round(basis.rate),
+    )
+
+
+def _add_date(storage: Storage, days: int, growth: UsageGrowth) -> Storage:
+    return replace(
+        storage, full_in_days=days, growth=growth, usage_trend="growing", past_usage=None
+    )
 
 
 def _choose_growing_sharer(storage: Storage, growing: list[Storage]) -> str:

@@ -14,6 +14,7 @@ Known limits:
 
 import math
 from collections.abc import Iterable
+from itertools import takewhile
 from typing import NamedTuple
 
 from ...models import Storage
@@ -26,20 +27,24 @@ from .recurrence import (
     HOURS,
     MOST_DAYS,
     PAIRS_OF_DAYS,
+    WEEKS,
     Scale,
     list_peaks,
     measure_rate_of_weekly_steps,
     measure_recurring_rate,
 )
+from .series import Basis, find_past_row
 
 FORECAST_HORIZON_DAYS = 365
 FORECAST_NOTICE_DAYS = 30  # a storage that will be full within this time gets a finding
 FAST_DAY_FACTOR = 3  # of the daily rate; a job that runs every other night reaches twice that rate
 # Of the daily rate. A smaller weekly step moves the date by under two days, and is no fast day.
 WEEKLY_RATE_FACTOR = 1.25
+LEVEL_RATIO = 0.2  # of the daily rate; usage that changes by less is level
 # For some hours, Ceph's backfill takes free space just as a runaway guest does.
 LOSS_SCALES = (DAYS, PAIRS_OF_DAYS, MOST_DAYS)
 USAGE_SCALES = (HOURS, *LOSS_SCALES)
+LAST_DAY = Scale(DAY, periods=1, min_latest_ratio=0)
 
 
 class Growth(NamedTuple):
@@ -49,11 +54,13 @@ class Growth(NamedTuple):
         days: The whole days that are left.
         pace: The fraction of today's free space that it takes per day. Unlike bytes, this can be
             compared between Ceph pools with different numbers of copies.
+        basis: What was measured.
         is_weekly: Whether the date rests on weekly steps.
     """
 
     days: int
     pace: float
+    basis: Basis
     is_weekly: bool = False
 
 
@@ -68,7 +75,8 @@ def find_own_growth(
 
 def find_loss(week: History, month: History, current: Measurement) -> Growth | None:
     """Return the recurring loss of a storage's free space, if other data has a part in it."""
-    return _find_growth(*restate_loss_as_usage(week, month, current), LOSS_SCALES)
+    loss = _find_growth(*restate_loss_as_usage(week, month, current), LOSS_SCALES)
+    return loss._replace(basis=loss.basis._replace(is_loss=True)) if loss else None
 
 
 def _find_growth(
@@ -76,32 +84,51 @@ def _find_growth(
 ) -> Growth | None:
     if not week or is_harmless_cycle(week, month, current, FORECAST_NOTICE_DAYS):
         return None
-    rate = max(measure_recurring_rate(week, scale) for scale in scales)
+    rate, scale = max((measure_recurring_rate(week, scale), scale) for scale in scales)
     days = calculate_days_left(current, rate)
     weekly_rate = measure_rate_of_weekly_steps(month)
-    is_weekly = False
-    if weekly_rate > WEEKLY_RATE_FACTOR * rate:
-        rate = weekly_rate
+    has_weekly_steps = weekly_rate > WEEKLY_RATE_FACTOR * rate
+    if has_weekly_steps:
         days_to_overflow = _calculate_days_to_overflow(week, month, current, weekly_rate)
-        is_weekly = days_to_overflow <= days
-        days = min(days, days_to_overflow)
-    elif days < FORECAST_NOTICE_DAYS + 1:
-        rate = _follow_fast_day(week, current, rate)
-        days = calculate_days_left(current, rate)
+        if days_to_overflow <= days:
+            rate, scale, days = weekly_rate, WEEKS, days_to_overflow
+    elif days < FORECAST_NOTICE_DAYS + 1 and (fast := _measure_fast_day(week, current, rate)):
+        rate, scale, days = fast, LAST_DAY, calculate_days_left(current, fast)
     if days >= FORECAST_HORIZON_DAYS:
         return None
-    return Growth(int(days), rate / current.free, is_weekly)
+    pace = (weekly_rate if has_weekly_steps else rate) / current.free
+    if scale is WEEKS:
+        return Growth(int(days), pace, _measure_basis(month, current, scale, rate), is_weekly=True)
+    basis = _measure_basis(week, current, scale, rate)
+    level_days = _count_level_days(week, current, rate)
+    return Growth(int(days), pace, basis._replace(level_days=level_days))
+
+
+def _measure_basis(history: History, current: Measurement, scale: Scale, rate: float) -> Basis:
+    """Measure the rise of the peak from the start of a scale's periods until now."""
+    first, *later = list_peaks(history, scale.period, scale.periods)
+    start = find_past_row(history, scale.periods * scale.period / DAY)
+    return Basis(max(*later, current.used) - first, (current.time - start.time) / DAY, rate)
+
+
+def _count_level_days(week: History, current: Measurement, rate: float) -> int:
+    level = takewhile(lambda row: abs(row.used - current.used) < LEVEL_RATIO * rate, reversed(week))
+    return int(max((current.time - row.time for row in level), default=0) / DAY)
 
 
 def calculate_days_left(current: Measurement, rate: float) -> float:
     return current.free / rate if rate > 0 else math.inf
 
 
-def _follow_fast_day(week: History, current: Measurement, rate: float) -> float:
-    """Return the last day's growth if it was much faster than the `rate`, or else the `rate`."""
-    before, after = list_peaks(week, DAY, periods=1)
+def _measure_fast_day(week: History, current: Measurement, rate: float) -> float:
+    """Return the last day's growth if it was much faster than the `rate`, or else 0."""
+    before, after = list_peaks(week, LAST_DAY.period, LAST_DAY.periods)
     last_day = min(after, current.used) - before  # space may have been freed since the peak
-    return last_day if last_day >= FAST_DAY_FACTOR * rate else rate
+    if last_day < FAST_DAY_FACTOR * rate:
+        return 0
+    # After a gap in the rows, that is the growth of several days. The gap also lowers the `rate`.
+    days = (week[-1].time - find_past_row(week, 1).time) / DAY
+    return max(last_day / days, rate)
 
 
 def _calculate_days_to_overflow(

@@ -8,8 +8,8 @@ from ...text.times import DAY, HOUR, WEEK
 from ..storage.history import History, Measurement, get_current_measurement
 from .free_space import restate_loss_as_usage
 from .growth import Growth, calculate_days_left, find_loss, find_own_growth
-from .series import find_lasting_peak, find_past_usages
-from .surges import Surge, find_surge
+from .series import Basis, find_lasting_peak, find_past_usages
+from .surges import find_surge
 
 # On Proxmox VE 8, a step of just under a week ago is averaged into a row of three hours.
 LOSS_WEEK = WEEK + 3 * HOUR
@@ -22,7 +22,7 @@ class Outlook(NamedTuple):
 
     Attributes:
         growth: The growth of its usage or the loss of its free space, whichever fills it first.
-        surge: The surge behind that growth, if any.
+        has_surge: Whether that growth is a surge.
         own_pace: Of the recurring growth or the surge of its own usage.
         recent_pace: Of its own usage in the last days, recurring or not. None if unknown.
         days_at_daily_loss: How long the free space lasts if every day is like the last.
@@ -31,7 +31,7 @@ class Outlook(NamedTuple):
 
     storage: Storage
     growth: Growth | None = None
-    surge: Surge | None = None
+    has_surge: bool = False
     own_pace: float = 0
     recent_pace: float | None = None
     days_at_daily_loss: float = math.inf
@@ -46,12 +46,12 @@ def build_outlook(storage: Storage, week: History, month: History, now: float) -
     own_growth = find_own_growth(storage, week, month, current)
     growth = min(filter(None, [own_growth, find_loss(week, month, current)]), default=None)
     if surge := _find_any_surge(storage, week, current):
-        growth = Growth(days=0, pace=surge.last_day / current.free)
-        own_growth = growth if surge.is_own else own_growth
+        growth = Growth(days=0, pace=surge.rate / current.free, basis=surge)
+        own_growth = own_growth if surge.is_loss else growth
     return Outlook(
         storage,
         growth,
-        surge,
+        has_surge=surge is not None,
         own_pace=own_growth.pace if own_growth else 0,
         recent_pace=_measure_recent_pace(week, current),
         days_at_daily_loss=calculate_days_left(current, _measure_last_day(week, current)),
@@ -59,12 +59,12 @@ def build_outlook(storage: Storage, week: History, month: History, now: float) -
     )
 
 
-def _find_any_surge(storage: Storage, week: History, current: Measurement) -> Surge | None:
+def _find_any_surge(storage: Storage, week: History, current: Measurement) -> Basis | None:
     if surge := find_surge(storage, week, current):
         return surge
     week, _, current = restate_loss_as_usage(week, [], current)
     surge = find_surge(storage, week, current)
-    return surge._replace(is_own=False) if surge else None
+    return surge._replace(is_loss=True) if surge else None
 
 
 def _measure_recent_pace(week: History, current: Measurement) -> float | None:

@@ -2,17 +2,40 @@
 
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
+from typing import NamedTuple
 
 from ...text.times import DAY
-from ..storage.history import History
+from ..storage.history import History, Measurement
+
+
+class Basis(NamedTuple):
+    """What a date rests on.
+
+    Attributes:
+        amount: The bytes by which the usage rose in the last `days`.
+        rate: The bytes per day that the date assumes.
+        level_days: The whole days for which the usage has been level since.
+        is_loss: Whether the figures are a loss of free space, whatever took it.
+    """
+
+    amount: float
+    days: float
+    rate: float
+    level_days: int = 0
+    is_loss: bool = False
+
+
+def find_past_row(history: History, days_ago: float) -> Measurement:
+    """Return the row at these days before the last row. It is older if the rows have a gap."""
+    time = history[-1].time - days_ago * DAY
+    return next(row for row in reversed(history) if row.time <= time)
 
 
 def find_past_usages(history: History, days_ago: Sequence[float]) -> list[float]:
     """Return the usage at these days before the last row, or [] if the history begins later."""
     if not history or history[0].time > history[-1].time - max(days_ago) * DAY:
         return []
-    times = [history[-1].time - days * DAY for days in days_ago]
-    return [next(row.used for row in reversed(history) if row.time <= time) for time in times]
+    return [find_past_row(history, days).used for days in days_ago]
 
 
 def find_lasting_peak(history: History, days: float) -> float:

@@ -3,29 +3,15 @@
 On Proxmox VE 8, whose RRD data is coarser, a surge can appear some hours late.
 """
 
-from typing import NamedTuple
-
 from ...models import Storage
-from ...text.times import HOUR
+from ...text.times import DAY, HOUR
 from ..storage.history import History, Measurement
-from .series import find_past_usages
+from .series import Basis, find_past_row, find_past_usages
 
 MAX_ROW_AGE = 8 * HOUR  # on Proxmox VE 8, the last row with figures can be two steps of 3 h old
 
 
-class Surge(NamedTuple):
-    """The bytes by which a storage grew on each of two days, and the bytes that are free now.
-
-    Without `is_own`, the figures are the loss of its free space, whatever took it.
-    """
-
-    last_day: float
-    day_before: float
-    free: int
-    is_own: bool = True
-
-
-def find_surge(storage: Storage, history: History, current: Measurement) -> Surge | None:
+def find_surge(storage: Storage, history: History, current: Measurement) -> Basis | None:
     """Return a storage's growth if it exceeded the free space on each of the last two days.
 
     Two nights are too few for recurring growth, but such a storage would not last a third.
@@ -44,4 +30,5 @@ def find_surge(storage: Storage, history: History, current: Measurement) -> Surg
     limit = current.free if storage.is_full else free
     if min(last - midpoint, midpoint - first, outer_growth) <= limit:
         return None
-    return Surge(last - midpoint, midpoint - first, free)
+    days = (current.time - find_past_row(history, 2).time) / DAY
+    return Basis(current.used - first, days, rate=last - midpoint)

@@ -8,13 +8,14 @@ from collections.abc import Collection, Sequence
 
 from ...cluster.guests.bind_mounts import fetch_needed_storages
 from ...cluster.guests.config import GuestConfig, fetch_config
+from ...cluster.storage.shared_space import get_free_space
 from ...cluster.storage.storages import (
     NODE_STORAGE,
     StorageEndpoint,
     fetch_node_storages,
     list_node_storages,
 )
-from ...models import Machine, PastUsage, Storage, share
+from ...models import Machine, PastUsage, Storage, UsageGrowth, share
 from ...text.formatting import (
     format_bytes,
     format_command_advice,
@@ -22,10 +23,12 @@ from ...text.formatting import (
     pluralize,
 )
 from ...text.names import format_storage_names
+from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 
 NOTABLE_DIFFERENCE_RATIO = 0.01  # of a storage's size
+SAME_RATE_RATIO = 0.15  # a forecast states its rate if that is further from the measured one
 USAGE_TREND_TEXTS = {
     "steady": "usage was steady in the last week",
     "falling": "usage is falling",
@@ -60,6 +63,62 @@ def _format_past_usage(past: PastUsage, storage: Storage) -> str:
         lowest = format_percent(past.lowest)
         text += f" and has ranged from {lowest} to {format_percent(past.highest)} since"
     return text
+
+
+def format_forecast(storage: Storage) -> str:
+    """Format the forecast for a storage's row, or return "" if it has none.
+
+    Example: usage grew 87.0 GiB in the last 3 days; full in about 4 days if that continues.
+    """
+    growth = storage.growth
+    if not growth:
+        return ""
+    text = _format_growth(growth, is_named=growth.storage != storage.storage)
+    if growth.peak:
+        text += f", and a recurring peak needs about {format_bytes(growth.peak)} extra"
+    return f"{text}; {_format_date(storage, growth)}"
+
+
+def describe_forecast(storage: Storage, is_subject: bool) -> str:
+    """Like `format_forecast`, but as sentences. `is_subject` lets them call the storage "it"."""
+    growth = storage.growth
+    if not growth:
+        return ""
+    outlook = f"will be {_format_date(storage, growth)}"
+    if storage.full_in_days == 0 and not growth.peak:  # a percentage hides ext4's reserve
+        outlook = f"has only {format_free_space(storage)} free, and {outlook}"
+    if is_subject and growth.storage == storage.storage:
+        return f"Its {_format_growth(growth, is_named=False)}. It {outlook}."
+    name = quote(storage.storage)
+    return f"The {_format_growth(growth, is_named=True)}. Storage {name} {outlook}."
+
+
+def format_free_space(storage: Storage) -> str:
+    """Format the free space as the storage's row does, without ext4's reserve if that is known."""
+    return format_bytes(get_free_space(storage) if storage.available is None else storage.available)
+
+
+def _format_growth(growth: UsageGrowth, is_named: bool) -> str:
+    noun, verb = ("free space", "fell") if growth.is_loss_of_free_space else ("usage", "grew")
+    owner = f" of storage {quote(growth.storage)}" if is_named else ""
+    period = f"{24 * growth.days:.0f} hours" if growth.days < 2 else f"{growth.days:.0f} days"
+    text = f"{noun}{owner} {verb} {format_bytes(growth.amount)} in the last {period}"
+    if growth.level_days:
+        return f"{text}, but has been level for {pluralize(growth.level_days, 'day')}"
+    return f"{text}, in steps" if growth.is_in_steps else text
+
+
+def _format_date(storage: Storage, growth: UsageGrowth) -> str:
+    """A job that has just reached its retention looks like a runaway, so a date is conditional."""
+    days = storage.full_in_days
+    when = f"in about {pluralize(days, 'day')}" if days else "within a day"
+    text = f"full {when} if that {'resumes' if growth.level_days else 'continues'}"
+    rate = growth.assumed_per_day
+    is_as_measured = math.isclose(rate, growth.amount / growth.days, rel_tol=SAME_RATE_RATIO)
+    if growth.level_days or not is_as_measured:
+        rate, period = (7 * rate, "week") if growth.is_in_steps else (rate, "day")
+        text += f" at {format_bytes(rate)} a {period}"
+    return f"{text}, or sooner during a backup" if days and growth.can_fill_during_backup else text
 
 
 def format_days_left(days: int) -> str:

@@ -208,6 +208,25 @@ def fetch_current_failures(
             yield outcome, log
 
 
+def find_failures_without_room(
+    machines: list[Machine], due: DueBackups, logs: list[BackupLog], now: float
+) -> Iterator[tuple[Machine, BackupLog]]:
+    """Yield the backups that did not fit, unless a good one to the same storage has followed.
+
+    A retry that is refused or stopped does not show that there is room. The machine's last attempt
+    must be recent, or one that a job will repeat.
+    """
+    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+        vm_id, storage = outcome.machine.vm_id, outcome.storage
+        if (vm_id, storage) in due or outcome.last.end_time >= now - RECENT_FAILURE_AGE:
+            for log in logs:
+                result = log.results.get(vm_id) if log.storage == storage else None
+                if result and result.is_good:
+                    break
+                if result and result.full_target_error and log.is_storage_certain:
+                    yield outcome.machine, log
+
+
 def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
     """Yield the logs of backup tasks that failed entirely after the time `since`.
 

@@ -3,10 +3,11 @@
 Such a storage can look fine by day, so only the backup's log shows the problem. This check is for
 list_storage. The other lists report every failed backup, in `backups`.
 
-During the warning, the storage and those that share its space show no date beyond 30 days, and no
-steady or falling trend, also in `get_storage_status`. The warning ends with the next result for the
-same machine and storage. It also ends after a day if no job is enabled, or if the backup was manual
-(including Run now) and a job has since been due twice.
+The warning ends with the next result for the same machine and storage. It also ends after a day if
+no job is enabled, or if the backup was manual (including Run now) and a job has since been due
+twice. While the logs that were read show no good backup after the failure, the storage and those
+that share its space show no date beyond 30 days, and no steady or falling trend, also in
+`get_storage_status`.
 
 Known limits:
 
@@ -47,7 +48,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
 from ..explanations.space import advise_on_space, describe_effects
-from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures
+from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures, find_failures_without_room
 from .base import Finding, Severity, record_errors_as_unchecked
 from .storages import RULES as SPACE_RULES
 
@@ -71,16 +72,20 @@ LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or use a large
 
 
 class SpaceFailure(NamedTuple):
-    """A machine's last backup to a storage, which had no room for it."""
+    """A machine's backup to a storage, which had no room for it."""
 
     machine: Machine
     node: str  # where the task ran; the machine may have moved since
     storage: str
     result: BackupResult
+    is_current: bool  # it gets a warning; otherwise it only withholds good news
 
 
 class FullTarget(NamedTuple):
-    """A storage that had no room for backups. `space` has it and those that share its space."""
+    """A storage that had no room for backups. `space` has it and those that share its space.
+
+    `failures` has only the current ones, and can be empty.
+    """
 
     storage: Storage
     space: list[Storage]
@@ -106,9 +111,14 @@ def _fetch_failures_from_logs(reader: ClusterReader, nodes: list[str]) -> Iterat
     due = find_due_backups(fetch_backup_jobs(reader, machines))
     history = fetch_node_history(reader, nodes)
     logs = fetch_logs_of_last_results(history, machines, due, reader.now - RECENT_FAILURE_AGE)
-    for outcome, log in fetch_current_failures(history, machines, due, logs):
-        if outcome.last.full_target_error and log.is_storage_certain:
-            yield SpaceFailure(outcome.machine, log.task.node, log.storage, outcome.last)
+    current = {
+        (outcome.machine.vm_id, log.task)
+        for outcome, log in fetch_current_failures(history, machines, due, logs)
+    }
+    for machine, log in find_failures_without_room(machines, due, logs, reader.now):
+        is_current = (machine.vm_id, log.task) in current
+        result = log.results[machine.vm_id]
+        yield SpaceFailure(machine, log.task.node, log.storage, result, is_current)
 
 
 def record_offline_writers(reader: ClusterReader, storages: list[Storage]) -> None:
@@ -134,7 +144,8 @@ def fetch_full_targets(
         if on_storage:
             space = fetch_storages_in_same_space(reader, storage, storages)
             shares_root_disk = probe_space_holds_root_disk(reader, space, storages)
-            targets.append(FullTarget(storage, space, on_storage, shares_root_disk))
+            current = [failure for failure in on_storage if failure.is_current]
+            targets.append(FullTarget(storage, space, current, shares_root_disk))
     return targets
 
 
@@ -150,7 +161,9 @@ def add_full_targets(
     A space without a finding gets one. That of a storage which has run out already says that
     backups fail.
     """
-    unreported = [target for target in targets if not has_run_out(target.storage)]
+    unreported = [
+        target for target in targets if target.failures and not has_run_out(target.storage)
+    ]
     about_space = [finding for finding in findings if finding.rule in SPACE_RULES]
     findings = list(findings)
     for target in unreported:

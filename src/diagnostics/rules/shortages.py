@@ -21,8 +21,10 @@ from ...cluster.forecast.forecasts import (
     TREND_MIN_USAGE_RATIO,
     Forecast,
     fetch_forecasts,
+    has_good_news,
     prefetch_histories,
     rank_by_date,
+    withhold_good_news,
 )
 from ...cluster.forecast.growth import FORECAST_NOTICE_DAYS
 from ...cluster.storage.shared_space import (
@@ -58,14 +60,23 @@ class Shortage(NamedTuple):
     def concerns(self, storages: list[Storage]) -> bool:
         return _overlap(storages, self.storages)
 
+    def without_good_news(self, too_full: NodeStorages) -> "Shortage":
+        """Drop a distant date or a harmless trend if one of the storages is in `too_full`."""
+        first, *others = self.storages
+        if set(too_full).isdisjoint(list_node_storages(self.storages)):
+            return self
+        first = withhold_good_news(first)
+        forecast = Forecast(first) if has_good_news(self.forecast.storage) else self.forecast
+        return Shortage(self.severity, [first, *others], forecast)
+
 
 def fetch_shortages(
-    reader: ClusterReader, nodes: list[str], all_storages: list[Storage], too_full: NodeStorages
+    reader: ClusterReader, nodes: list[str], all_storages: list[Storage]
 ) -> Iterator[Shortage]:
     """Yield the shortages on these nodes, which must be online."""
     judged = _fetch_judged_storages(reader, nodes, all_storages)
     relevant = [s for s in all_storages if s in judged or list_possible_sharers(s, judged)]
-    forecasts = fetch_forecasts(reader, relevant, shows_every_date=False, too_full=too_full)
+    forecasts = fetch_forecasts(reader, relevant, shows_every_date=False)
     storages = [forecast.storage for forecast in forecasts if _overlap([forecast.storage], judged)]
     for group in _fetch_groups_sharing_space(reader, storages, all_storages):
         if (severity := _choose_severity(group)) is not None:

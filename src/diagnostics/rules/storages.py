@@ -1,6 +1,6 @@
 """Report storages that are full or filling up, and full ZFS pools and root disks.
 
-- A storage gets a notice if it will be full within 30 days, and a warning within 7 days or at 90%
+- A storage gets a notice if its forecast is within 30 days, and a warning within 7 days or at 90%
   (except thick LVM). It is critical if it can hold guest disks and has no room left.
 - A storage that lost more free space on each of the last two days than it has left counts as full
   within a day.
@@ -17,6 +17,8 @@ the pool.
 from collections import defaultdict
 from collections.abc import Iterator
 
+from ...cluster.backups.backups import fetch_backup_jobs, find_due_backups
+from ...cluster.backups.search import fetch_backup_logs
 from ...cluster.ceph.storages import CEPH_TYPES
 from ...cluster.disks.disks import (
     ZFS_POOLS,
@@ -25,8 +27,7 @@ from ...cluster.disks.disks import (
     fetch_zfs_pool_usages,
 )
 from ...cluster.forecast.backup_peaks import BackupPeak
-from ...cluster.forecast.forecasts import Forecast
-from ...cluster.forecast.surges import Surge
+from ...cluster.forecast.forecasts import Forecast, has_good_news
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
 from ...cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
 from ...cluster.storage.shared_space import (
@@ -54,6 +55,7 @@ from ...models import FULL, Machine, Storage
 from ...text.formatting import (
     format_bytes,
     format_percent,
+    join_present,
     join_truncated,
     join_with_and,
 )
@@ -64,8 +66,9 @@ from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
 from ..explanations.discard import explain_missing_discard
 from ..explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
-from ..explanations.storages import format_days_left, format_usage_trend
-from .base import Finding, Rule, RuleContext, Severity, Topic, identify_pool
+from ..explanations.storages import describe_forecast, format_free_space, format_usage_trend
+from .backup_outcomes import find_failures_without_room
+from .base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, identify_pool
 from .shortages import Shortage, fetch_shortages
 
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
@@ -78,7 +81,7 @@ UNREADABLE_STORAGE_ADVICE = (
 
 
 def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
-    """Report each space that is nearly full, or that will be full within a month.
+    """Report each space that is nearly full, or whose growth would fill it within a month.
 
     On ZFS, a storage's size is its own usage plus the pool's free space. Its percentage does not
     show what else fills the pool, so each pool is judged too.
@@ -88,7 +91,10 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     if context.is_cluster_wide:
         _record_unknown_sizes(reader, storages)
     storages += list(_find_full_root_disks(context, storages))
-    shortages = list(fetch_shortages(reader, context.online, storages, context.too_full))
+    shortages = list(fetch_shortages(reader, context.online, storages))
+    if any(has_good_news(shortage.storages[0]) for shortage in shortages):
+        too_full = _fetch_too_full_storages(context)
+        shortages = [shortage.without_good_news(too_full) for shortage in shortages]
     for pool in fetch_nearly_full_zfs_pools(reader, context.online):
         members = fetch_pool_members(reader, pool, storages)
         in_pool = [shortage for shortage in shortages if shortage.concerns(members)]
@@ -98,6 +104,17 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     for shortage in shortages:
         if not _probe_on_failed_thin_pool(reader, shortage.storages[0]):
             yield _build_storage_finding(context, shortage, storages)
+
+
+def _fetch_too_full_storages(context: RuleContext) -> NodeStorages:
+    """Return the storages that had no room for a backup, from logs that the call reads anyway."""
+    if context.is_storage_list:
+        return context.too_full
+    machines = [machine for machine in context.fetch_machines() if not machine.template]
+    due = find_due_backups(fetch_backup_jobs(context.reader, machines))
+    logs = fetch_backup_logs(context.fetch_history(), context.fetch_machines(), due)
+    failures = find_failures_without_room(context.fetch_machines(), due, logs, context.reader.now)
+    return {(log.task.node, log.storage) for _, log in failures}
 
 
 def _probe_on_failed_thin_pool(reader: ClusterReader, storage: Storage) -> bool:
@@ -297,7 +314,7 @@ def _explain_contents(context: RuleContext, group: list[Storage], forecast: Fore
 
 
 def _describe_usage(group: list[Storage]) -> str:
-    """Describe how full a file system is and when it will run out of space.
+    """Describe how full a file system is, and when its growth would fill it.
 
     `group` holds the storages that share the file system.
     """
@@ -305,15 +322,14 @@ def _describe_usage(group: list[Storage]) -> str:
     name = f"Storage {quote(first.storage)}" if first.type else "The root disk"
     location = "" if first.shared else f" on {first.nodes[0]}"
     text = f"{name}{location} is {format_percent(first.fullness)} full"
-    if first.full_in_days is not None:
-        text += f" and will be {format_days_left(first.full_in_days)}"
-    elif trend := format_usage_trend(first):
+    if trend := format_usage_trend(first):
         text += f", and its {trend}"
     other_names = join_with_and(
         [f"storage {quote(other.storage)}" if other.type else "the root disk" for other in others]
     )
     space = "file system" if _is_one_file_system(group) else "free space"
-    return f"{text}. It shares its {space} with {other_names}." if others else f"{text}."
+    text += f". It shares its {space} with {other_names}." if others else "."
+    return join_present(text, describe_forecast(first, is_subject=True), separator=" ")
 
 
 def _is_one_file_system(group: list[Storage]) -> bool:
@@ -327,13 +343,8 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
     """Add what `_describe_usage` does not say about the date."""
     forecast = shortage.forecast
     name = quote(forecast.storage.storage)
-    if shortage.has_date_of_sharer and (days := forecast.storage.full_in_days) is not None:
-        yield f"Storage {name} will be {format_days_left(days)}."
-    if forecast.surge:
-        yield _describe_surge(forecast.surge)
-    elif forecast.weekly_loss:
-        amount = format_bytes(forecast.weekly_loss).replace(".0 ", " ")
-        yield f"The forecast assumes that the free space falls in steps, by about {amount} a week."
+    if shortage.has_date_of_sharer:
+        yield describe_forecast(forecast.storage, is_subject=False)
     if forecast.peak:
         yield _describe_peak(forecast.peak)
     if forecast.growing_sharer:
@@ -351,23 +362,12 @@ def _choose_subject(shortage: Shortage) -> str:
     return "" if names_another else shortage.storages[0].storage
 
 
-def _describe_surge(surge: Surge) -> str:
-    """Give the figures of a space that will not last another day like the last two."""
-    amounts = (
-        f"by {format_bytes(surge.last_day)} in the last 24 hours and "
-        f"by {format_bytes(surge.day_before)} in the 24 hours before"
-    )
-    if surge.is_own:
-        return f"It grew {amounts}, and has only {format_bytes(surge.free)} free."
-    return f"Its free space fell {amounts}, and is now only {format_bytes(surge.free)}."
-
-
 def _describe_peak(peak: BackupPeak) -> str:
     """The RRD data does not show what causes a peak, so a backup is only the example."""
     return (
-        f"That date is for a recurring peak: storage {quote(peak.storage.storage)} temporarily "
-        f"needs about {format_bytes(peak.swing)} extra, as when a backup is written before the "
-        "old one is pruned."
+        f"That date is for a recurring peak: storage {quote(peak.storage.storage)} has "
+        f"{format_free_space(peak.storage)} free, and temporarily needs about "
+        f"{format_bytes(peak.swing)}, as when a backup is written before the old one is pruned."
     )
 
 

@@ -116,11 +116,12 @@ def test_the_overview_says_how_much_space_the_peak_takes(replay, step):
     size = "224.0 GiB" if step < HOUR else "223.2 GiB"  # a longer row includes more growth
     (problem,) = list_space_problems(answer)
     assert problem == (
-        'WARNING: Storage "usb" on pve is 77% full and will be full in about 3 days at its recent '
-        f'rate. That date is for a recurring peak: storage "usb" temporarily needs about {size} '
-        "extra, as when a backup is written before the old one is pruned. When its space runs out, "
-        "backups to it will fail. Run du in the storage's directory on pve to see what uses the "
-        "space."
+        'WARNING: Storage "usb" on pve is 77% full. Its free space fell 42.0 GiB in the last 21 '
+        "days. It will be full in about 3 days if that continues, or sooner during a backup. That "
+        'date is for a recurring peak: storage "usb" has 230.0 GiB free, and temporarily needs '
+        f"about {size}, as when a backup is written before the old one is pruned. When its space "
+        "runs out, backups to it will fail. Run du in the storage's directory on pve to see what "
+        "uses the space."
     )
 
 
@@ -136,7 +137,7 @@ def test_a_peak_gives_one_warning_for_the_storages_of_a_pool(monkeypatch, step, 
     assert find_dates(answer) == {3}
     (problem,) = list_space_problems(answer)
     assert problem.startswith('WARNING: Storage "local-zfs"')
-    assert 'storage "local" temporarily needs' in problem
+    assert 'recurring peak: storage "local" has' in problem
     assert "Most of the growth" not in problem
     assert "what else uses the space" not in problem
 

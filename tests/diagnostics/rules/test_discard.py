@@ -78,7 +78,7 @@ def test_a_forecast_names_them_too(report):
     finding = report(
         *set_history("local-lvm", lambda age: (100, used_at(age))), tool="list_storage"
     )
-    assert "70% full and will be full" in finding
+    assert "70% full. Its usage grew" in finding
     assert "Discard is off" in finding
 
 

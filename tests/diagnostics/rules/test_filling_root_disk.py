@@ -15,7 +15,7 @@ from tests.support.storage_series import (
 )
 from tests.support.tasks import DAY
 
-WEEKLY_STEPS = "The forecast assumes that the free space falls in steps, by about 17 GiB a week."
+WEEKLY_STEPS = "51.0 GiB in the last 21 days, in steps."
 ROOT_EFFECT = "the node will be unable to write its configuration"
 
 
@@ -41,23 +41,24 @@ def test_weekly_backups_to_local_fill_the_root_disk_in_steps(monkeypatch, step, 
     state = *fill("local", grow_weekly, step), set_root_disk(79, 94)
     (problem,) = list_space_problems(replay_host(monkeypatch, *state, tool=tool))
     assert problem == (
-        'WARNING: Storage "local" on pve is 84% full and will be full in about 1 day at its recent '
-        f"rate. It shares its file system with the root disk. {WEEKLY_STEPS} When its space runs "
+        'WARNING: Storage "local" on pve is 84% full. It shares its file system with the root '
+        f"disk. Its usage grew {WEEKLY_STEPS} It will be full in about 1 day if that continues, or "
+        "sooner during a backup. When its space runs "
         f"out, backups to it will fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
         "to see what uses the space."
     )
 
 
-def test_nightly_growth_gets_no_rate(monkeypatch):
+def test_nightly_growth_is_not_said_to_come_in_steps(monkeypatch):
     (problem,) = list_space_problems(replay_host(monkeypatch, *fill("local", grow_nightly(2, 79))))
     assert "will be full" in problem
-    assert "GiB" not in problem
+    assert "steps" not in problem
 
 
 def test_a_neighbours_weekly_steps_are_a_fall_of_the_free_space(monkeypatch):
     state = fill_rpool(STEPS[0], media_at=grow_weekly, free=30, disks_at=lambda _: 200)
     (problem,) = list_space_problems(replay_pools(monkeypatch, *state))
-    assert WEEKLY_STEPS in problem
+    assert f"Its free space fell {WEEKLY_STEPS}" in problem
 
 
 def test_a_full_usb_disk_is_not_the_file_system_of_a_full_root_disk(monkeypatch):

@@ -4,6 +4,7 @@ The states change the figures of the real hosts in tests/recordings. Sizes are i
 function such as `free_at` maps an age in seconds to a size.
 """
 
+import re
 from functools import partial
 from itertools import chain
 
@@ -52,9 +53,11 @@ def replay(monkeypatch):
 def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
     answer = replay(*fill_rpool(step, grow_nightly(20, 170)), **call)
     (problem,) = list_space_problems(answer)
+    loss = "62.1 GiB in the last 3 days" if step < HOUR else "124.3 GiB in the last 6 days"
     assert problem == (
-        'NOTICE: Storage "local-zfs" on pve is 74% full and will be full in about 9 days at its '
-        'recent rate. It shares its free space with storage "local". Most of the growth is on '
+        'NOTICE: Storage "local-zfs" on pve is 74% full. It shares its free space with storage '
+        f'"local". Its free space fell {loss}. It will be full in about 9 days if that continues, '
+        "or sooner during a backup. Most of the growth is on "
         'storage "local". When its space runs out, backups '
         'to storage "local" will fail, and containers, sparse disks and new snapshots will have no '
         f"room (reserved disks can still write). {ZFS_ADVICE}"
@@ -80,7 +83,8 @@ def test_a_machine_on_another_pool_has_no_finding(replay, step):
 def test_a_dataset_that_is_no_storage_gives_one_warning(replay, step):
     answer = replay(*fill_rpool(step, media_at=grow_nightly(40)), tool="list_storage")
     (problem,) = list_space_problems(answer)
-    assert problem.startswith('WARNING: Storage "local-zfs" on pve is 74% full and will be full in')
+    assert problem.startswith('WARNING: Storage "local-zfs" on pve is 74% full.')
+    assert "It will be full in" in problem
     assert OTHER_DATA in problem
     assert "Largest disks" not in problem
     assert find_dates(answer) == {4}
@@ -107,9 +111,9 @@ def test_a_full_ceph_pool_and_the_one_that_grows_give_one_warning(replay, step):
     answer = replay(*state, state="ceph-layouts/cephfs-with-standby", tool="list_storage")
     (problem,) = list_space_problems(answer)
     assert problem.startswith(
-        'WARNING: Storage "vmpool" is 91% full and will be full in about 9 days at its recent '
-        'rate. It shares its free space with storage "cephfs".'
+        'WARNING: Storage "vmpool" is 91% full. It shares its free space with storage "cephfs".'
     )
+    assert "will be full in about 9 days if that continues" in problem
     assert find_dates(answer, "vmpool", "cephfs") == {9}
 
 
@@ -141,7 +145,9 @@ def test_a_full_storage_shows_the_distant_date_of_a_sharer(replay, step):
     usages = {"local": grow_nightly(2, 100), "local-zfs": lambda _: 2000}
     state = share_space(lambda _: 200, usages, step)
     (problem,) = list_space_problems(replay(*state))
-    assert '"local-zfs" on pve is 91% full and will be full in about 100 days' in problem
+    assert '"local-zfs" on pve is 91% full.' in problem
+    assert 'The usage of storage "local" grew' in problem
+    assert 'Storage "local-zfs" will be full in about 100 days' in problem
 
 
 @pytest.mark.parametrize("storage_type", ["nfs", "pbs"])
@@ -345,7 +351,7 @@ def two_nights_at(age):
 def test_a_surge_of_other_data_has_the_figures_of_the_free_space(replay, step):
     (problem,) = list_space_problems(replay(*fill_rpool(step, media_at=two_nights_at, free=70)))
     assert "will be full within a day" in problem
-    assert "Its free space fell by 80.7 GiB in the last 24 hours and by 80.7 GiB in" in problem
+    assert re.search(r"Its free space fell 161\.\d GiB in the last 2 days", problem)
     assert OTHER_DATA in problem
 
 
@@ -365,7 +371,10 @@ def test_a_storage_that_is_too_full_for_a_date_does_not_hide_a_surge_beside_it(
     answer = replay(*state, root_disk, allocate("rpool", percent))
     (problem,) = (line for line in list_section(answer, "Problems") if "full" in line)
     assert 'Storage "local-zfs" on pve is 98% full.' in problem
-    assert 'Storage "local" will be full within a day at its recent rate. It grew by 30' in problem
+    assert (
+        'The usage of storage "local" grew 60.0 GiB in the last 2 days. Storage "local" has only '
+        "10.0 GiB free, and will be full within a day if that continues."
+    ) in problem
     assert "the node will be unable to write its configuration" in problem
 
 

@@ -196,17 +196,7 @@ PAST_FAILURES = {
         back_up_manually(NOW - 2 * HOUR, FULL_TARGET),
         back_up_manually(NOW - HOUR),
     ],
-    "another cause": [add_job(), *FAILURES[1:], back_up(error=BROKEN_PIPE)],
-    "a run that failed as a whole": [
-        add_job(),
-        *FAILURES[1:],
-        add_failed_backup(LAST_NIGHT, STORAGE_DOWN, node="pve"),
-    ],
     "an old manual backup": [back_up_manually(NOW - 20 * DAY, FULL_TARGET), *OTHER_JOB],
-    "an old manual backup and a new job": [
-        back_up_manually(NOW - 20 * DAY, FULL_TARGET),
-        add_job(),
-    ],
     "a guest that left the job": [add_job(vmid="201"), *FAILURES[2:]],
     "a removed guest": [
         add_job(vmid="299"),
@@ -226,6 +216,49 @@ def assert_unaffected(answer):
 @pytest.mark.parametrize("state", PAST_FAILURES)
 def test_a_failure_that_is_over_changes_nothing(run, state):
     assert_unaffected(run(*PAST_FAILURES[state])[0])
+
+
+UNRESOLVED_FAILURES = {
+    "a stopped retry": [*NIGHTLY, back_up_manually(NOW - HOUR, "interrupted by signal")],
+    "a refused retry": [*NIGHTLY, back_up_manually(NOW - HOUR, "CT is locked (snapshot)")],
+    "another cause": [add_job(), *FAILURES[1:], back_up(error=BROKEN_PIPE)],
+    "a run that failed as a whole": [
+        add_job(),
+        *FAILURES[1:],
+        add_failed_backup(LAST_NIGHT, STORAGE_DOWN, node="pve"),
+    ],
+    "an old manual backup and a new job": [
+        back_up_manually(NOW - 20 * DAY, FULL_TARGET),
+        add_job(),
+    ],
+}
+
+
+@pytest.mark.parametrize("state", UNRESOLVED_FAILURES)
+def test_a_failure_without_a_later_good_backup_withholds_the_date_after_its_warning(run, state):
+    answer, _ = run(*UNRESOLVED_FAILURES[state])
+    assert not list_section(answer, "Problems")
+    assert get_outlook(answer) == (None, None)
+    assert find_storage(answer, "usb")["growth"] is None
+
+
+@pytest.mark.parametrize(
+    "state", [NIGHTLY, *UNRESOLVED_FAILURES.values()], ids=["last", *UNRESOLVED_FAILURES]
+)
+def test_the_overview_has_no_distant_date_after_a_backup_did_not_fit(run, state):
+    answer, _ = run(*state, *set_usage(920, 0.8), tool="list_infrastructure")
+    assert 'Storage "usb" on pve is 92% full. When its space runs out' in answer.text
+
+
+def test_the_overview_has_the_distant_date_again_after_a_good_backup(run):
+    state = *PAST_FAILURES["a good run"], *set_usage(920, 0.8)
+    assert "full in about 99 days" in run(*state, tool="list_infrastructure")[0].text
+
+
+def test_the_overview_withholds_a_date_without_another_request(run):
+    _, distant = run(*NIGHTLY, *set_usage(920, 0.8), tool="list_infrastructure")
+    _, near = run(*NIGHTLY, *set_usage(920, 8), tool="list_infrastructure")
+    assert distant.source_by_path.keys() == near.source_by_path.keys()
 
 
 @pytest.mark.parametrize(
@@ -475,7 +508,9 @@ FAULTS = {
 @pytest.mark.parametrize("paths", [[TASKS], LOGS, LOGS[:1]], ids=["tasks", "logs", "last log"])
 def test_unreadable_tasks_and_logs_are_listed_as_not_checked(run, paths, fault):
     answer, replay = run(*NIGHTLY, *map(FAULTS[fault], paths))
-    assert_unaffected(answer)
+    assert not list_section(answer, "Problems")
+    has_read_earlier_failure = paths == LOGS[:1] and fault != "hung"
+    assert (get_outlook(answer) == (None, None)) is has_read_earlier_failure
     subject = "backup results: " if TASKS in paths else "backups: "
     assert subject in " ".join(list_section(answer, "Not checked"))
     assert replay.clock.now < 5

@@ -278,8 +278,11 @@ def fill_osds(step, percent):
 def test_cephs_storages_are_judged_once_its_raw_usage_is_half(replay, step, percent, findings):
     state = fill_osds(step, percent)
     answer = replay(*state, state="ceph-layouts/cephfs-with-standby", tool="list_infrastructure")
-    warning = 'WARNING: Storage "vmpool" is 46% full and will be full in about 6 days'
-    assert [line[: len(warning)] for line in list_space_problems(answer)] == [warning] * findings
+    problems = list_space_problems(answer)
+    assert len(problems) == findings
+    for problem in problems:
+        assert problem.startswith('WARNING: Storage "vmpool" is 46% full.')
+        assert "will be full in about 6 days" in problem
 
 
 def test_the_raw_usage_says_nothing_about_another_ceph(replay, step):

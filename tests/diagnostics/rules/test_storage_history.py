@@ -164,7 +164,8 @@ def test_a_disk_that_was_unmounted_for_two_hours_keeps_its_history(replay, minut
 
     overrides = *set_root_disk(lambda _: 20, step), *set_history("usb", figures_at, step)
     (problem,) = list_space_problems(replay(*overrides))
-    assert problem.startswith('WARNING: Storage "usb" on pve is 86% full and will be full in')
+    assert problem.startswith('WARNING: Storage "usb" on pve is 86% full. Its usage grew')
+    assert "will be full in" in problem
     assert "in about 3 days" in problem
 
 
@@ -252,9 +253,9 @@ def test_a_slightly_smaller_disk_is_not_taken_for_a_later_enlargement(replay, fi
 def test_two_nights_that_each_exceed_the_free_space_are_a_warning(replay, call):
     (problem,) = list_space_problems(replay(*set_root_disk(TWO_NIGHTS), **call))
     assert problem.startswith(
-        'WARNING: Storage "local" on pve is 88% full and will be full within a day at its recent '
-        "rate. It shares its file system with the root disk. It grew by 33.0 GiB in the last 24 "
-        "hours and by 33.0 GiB in the 24 hours before, and has only 6.7 GiB free."
+        'WARNING: Storage "local" on pve is 88% full. It shares its file system with the root '
+        "disk. Its usage grew 66.0 GiB in the last 2 days. It has only 6.7 GiB free, and will be "
+        "full within a day if that continues."
     )
     assert "the node will be unable to write its configuration" in problem
 
@@ -276,9 +277,7 @@ def test_a_file_system_gets_one_warning_from_the_storage_that_has_its_history(re
 
     state = *unmount_usb(TWO_NIGHTS, 40 * HOUR), set_storage("usb", storage="backup"), rename_usb
     (problem,) = list_space_problems(replay(*state))
-    assert (
-        'It shares its file system with storage "backup" and the root disk. It grew by' in problem
-    )
+    assert 'It shares its file system with storage "backup" and the root disk. Its usage' in problem
 
 
 HARMLESS_GROWTH = {
@@ -312,7 +311,7 @@ def test_a_clean_up_since_the_last_row_ends_the_warning(replay):
 
 def test_the_reserve_of_ext4_does_not_count_as_free(replay):
     (problem,) = list_space_problems(replay(*set_root_disk(grow_at(8 * HOUR, 32 * HOUR, by=8))))
-    assert "by 8.0 GiB in the 24 hours before, and has only 6.7 GiB free" in problem
+    assert "grew 16.0 GiB in the last 2 days. It has only 6.7 GiB free" in problem
 
 
 def test_a_trickle_into_the_reserve_of_ext4_is_no_surge(replay):

@@ -199,7 +199,7 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         set_vm_disks("qemu/100", "fast"),
     )
     forecast = (
-        "will be full in about 15 days at its recent rate. When its space runs out, writes to "
+        "will be full in about 15 days if that continues. When its space runs out, writes to "
         "guest disks on it will fail (VMs pause, and containers can become read-only)."
     )
     assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text

@@ -1,0 +1,107 @@
+"""Test that a forecast gives the measured growth, and its date only as a condition.
+
+Sizes are in GiB, and a function such as `used_at` maps an age in seconds to a size.
+"""
+
+import re
+from functools import partial
+
+import pytest
+
+from tests.support.overrides import set_storage
+from tests.support.storage_series import (
+    GIB,
+    NOW,
+    STEPS,
+    count_nights,
+    find_storage,
+    list_space_problems,
+    replay_host,
+    set_history,
+    set_month,
+)
+from tests.support.tasks import DAY, HOUR
+
+pytestmark = pytest.mark.parametrize("step", STEPS, ids=["version 9", "version 8"])
+
+
+@pytest.fixture
+def replay(monkeypatch):
+    return partial(replay_host, monkeypatch, tool="list_storage")
+
+
+def fill(name, size, used_at, step):
+    def figures_at(age):
+        return size, used_at(age)
+
+    return *set_history(name, figures_at, step), set_month(name, figures_at, step)
+
+
+def test_steady_growth_has_its_measurement_in_both_forms(replay, step):
+    answer = replay(*fill("local-lvm", 1000, lambda age: 870 - 29 * age / DAY, step))
+    growth = find_storage(answer, "local-lvm")["growth"]
+    assert growth["amount"] / growth["days"] == pytest.approx(29 * GIB, rel=0.1)
+    assert growth["assumed_per_day"] == pytest.approx(29 * GIB)
+    (problem,) = list_space_problems(answer)
+    assert f"Its usage grew {growth['amount'] / GIB:.1f} GiB in the last " in problem
+    assert "It will be full in about 4 days if that continues. When" in problem
+
+
+def test_growth_that_has_paused_has_a_date_only_if_it_resumes(replay, step):
+    answer = replay(*fill("usb", 1700, lambda age: 1340 - 85 * max(age / DAY - 2.2, 0), step))
+    (problem,) = list_space_problems(answer)
+    assert re.search(
+        r"Its usage grew 3\d\d\.\d GiB in the last 6 days, but has been level for 2 days\. "
+        r"It will be full in about 6 days if that resumes at 5\d\.\d GiB a day",
+        problem,
+    )
+
+
+def test_a_pool_that_is_trimmed_each_week_has_its_date_as_a_condition(replay, step):
+    def used_at(age):
+        return 720 + 200 * ((4.9 - age / DAY) % 7) / 7
+
+    (problem,) = list_space_problems(replay(*fill("local-lvm", 1000, used_at, step)))
+    assert problem.startswith('WARNING: Storage "local-lvm" on pve is 86% full. Its usage grew ')
+    assert "It will be full in about 4 days if that continues." in problem
+
+
+def test_a_job_that_may_have_reached_its_retention_has_its_date_as_a_condition(replay, step):
+    answer = replay(*fill("usb", 147, lambda age: 121 - 30 * min(count_nights(age), 4), step))
+    (problem,) = list_space_problems(answer)
+    assert (
+        "Its usage grew 60.0 GiB in the last 2 days. It has only 26.0 GiB free, and will be full "
+        "within a day if that continues."
+    ) in problem
+
+
+def test_a_date_that_leaves_out_a_copy_states_its_rate(replay, step):
+    def used_at(age):
+        return 800 - 10 * count_nights(age) - 100 * (age > 1.6 * DAY)
+
+    answer = replay(*fill("local-lvm", 1000, used_at, step))
+    (problem,) = list_space_problems(answer)
+    assert "Its usage grew 160.0 GiB in the last 6 days." in problem
+    assert "if that continues at 10.0 GiB a day." in problem
+
+
+@pytest.mark.parametrize("hours", [2, 3.5])
+def test_the_growth_during_a_gap_in_the_rows_is_not_that_of_one_day(replay, step, hours):
+    def drop_rows(recorded):
+        for row in recorded["before"]["/nodes/pve/storage/usb/rrddata?timeframe=week"]["data"]:
+            if 0 <= NOW - hours * HOUR - row["time"] < 3 * DAY:
+                del row["used"], row["total"]
+
+    state = fill("usb", 1000, lambda age: 800 - 20 * count_nights(age), step)
+    assert find_storage(replay(*state, drop_rows), "usb")["full_in_days"] in (9, 10)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_sooner"),
+    [({}, True), ({"type": "pbs"}, False), ({"content": "iso"}, False)],
+    ids=["archives", "Backup Server", "no backups"],
+)
+def test_only_a_space_with_archives_can_be_full_sooner(replay, step, changes, is_sooner):
+    state = fill("usb", 1000, lambda age: 800 - 20 * age / DAY, step)
+    (problem,) = list_space_problems(replay(*state, set_storage("usb", **changes)))
+    assert ("if that continues, or sooner during a backup." in problem) is is_sooner
