@@ -61,7 +61,7 @@ def test_an_overview_of_a_period_counts_the_problems_that_are_not_critical(monke
     assert notice not in period.text
     assert "Not shown: 1 notice. Call list_infrastructure without since" in period.text
     assert "\nNot checked\n" in period.text
-    assert not re.search("\n(Backups|Healthy|Observations|Nodes)\n", period.text)
+    assert not re.search("\n(Backups|Other checks|Observations|Nodes)\n", period.text)
     for field in ("attention", "good_news", "observations"):
         assert period.data[field] == current.data[field]
     assert len(period.data["nodes"]) == 3

@@ -130,7 +130,7 @@ def test_good_runs_with_unread_logs_do_not_cover_the_failed_ones(list_events, ha
             add_backup_task(start, *PVE1_MACHINES),
             add_backup_task(start, 300, node="pve2", **error),
         ]
-    (line,) = (line for line in list_events(*runs) if "Backup jobs ran without errors" in line)
+    (line,) = (line for line in list_events(*runs) if "Backup jobs ended with OK" in line)
     assert ("in these runs: " in line and "20:00 (on pve1)" in line) is has_failed
     assert ("on pve1, pve2" in line) is not has_failed
 

@@ -29,7 +29,7 @@ SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title
     "Backups": "+ ",
-    "Healthy": "+ ",
+    "Other": "+ ",
     "Observations": "i ",
     "Recent": ACTIVITY_MARKER,
     "Activity": ACTIVITY_MARKER,

@@ -148,6 +148,11 @@ def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
     return parse_bool(logged["all"])
 
 
+def command_includes_machine(log: BackupLog, machine: Machine) -> bool:
+    """Whether the command line in a log selects a machine."""
+    return job_includes_machine(_parse_command(log.command), machine)
+
+
 def _parse_command(command: str) -> BackupJobRow:
     """Parse which machines a vzdump command line selects."""
     options = dict(re.findall(r"(?<!\S)--([\w-]+) (\S+)", command))
@@ -171,7 +176,7 @@ def probe_backup_covered(
     if not was_on_node_at(history, machine, task.node, task.start_time):
         return False
     if log and log.command:
-        return job_includes_machine(_parse_command(log.command), machine)
+        return command_includes_machine(log, machine)
     storage = parse_storage_name([task.status or ""]) or (log and log.storage)
     jobs = history.reader.fetch_list(BACKUP_JOBS)
     on_node = [job for job in jobs if job.get("node") in (None, "", task.node)]

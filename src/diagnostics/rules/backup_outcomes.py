@@ -11,6 +11,7 @@ from ...cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
     DueBackups,
+    command_includes_machine,
     find_last_good_backup,
     get_backup_results,
     job_matches_log,
@@ -155,6 +156,8 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
     return (
         log.task.start_time >= job.last_due
         and log.task.id in ("", str(machine.vm_id))
+        # Another job can be due at the same time, and write to the same storage.
+        and (not log.command or command_includes_machine(log, machine))
         and bool(log.error or log.fetch_error or log.task.is_running)
         # Until a task logs its storage, only its start time links it to a job.
         and (log.storage == job.storage or (not log.storage and job.was_last_due_for(log.task)))

@@ -290,7 +290,7 @@ class Severity(IntEnum):
     WARNING = 1  # something has failed, is full, or will soon cause harm
     NOTICE = 2  # the problem can wait, or may be intentional
     INFO = 3  # not a problem, but worth a mention in list_infrastructure
-    OK = 4  # something that administrators ask about was checked and is healthy
+    OK = 4  # something that administrators ask about was checked, and shows no problem
 
 
 class Finding(NamedTuple):

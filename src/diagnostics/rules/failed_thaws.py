@@ -2,8 +2,6 @@
 
 This uses only the logs that the call reads anyway, which are mainly those of the latest backups.
 A frozen VM can therefore lose its finding after two more backups that cannot reach its agent.
-
-An older run in which a freeze or thaw failed can count as "without errors".
 """
 
 from collections.abc import Iterator

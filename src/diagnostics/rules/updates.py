@@ -86,7 +86,10 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     ]
     if current and not pending:
         # The lists may be old: apt-get update only warns if it cannot resolve a host name.
-        text = f"The package lists on {join_truncated(current)} have no newer Proxmox packages."
+        text = (
+            f"The package lists on {join_truncated(current)}, whose age is unknown, have no newer "
+            "Proxmox packages."
+        )
         yield Finding(Severity.OK, f"{text} {SCOPE_NOTE}")
 
 

@@ -63,7 +63,7 @@ FIND_CAUSE_ADVICE = (
 
 
 def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
-    """Report ZFS pools with failed disks or damaged files, or confirm that all are healthy."""
+    """Report ZFS pools with failed disks or damaged files, or say that none reports any."""
     reader = context.reader
     pools = fetch_zfs_pools(reader, context.online)
     is_healthy = all(pool.details for pool in pools)
@@ -84,8 +84,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     if pools and is_healthy and _probe_all_pools_usable(context):
         nodes = sorted({pool.node for pool in pools})
         subject = inflect(pools, f"ZFS pool {quote(pools[0].name)}", f"All {len(pools)} ZFS pools")
-        verb = inflect(pools, "is", "are")
-        text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE without errors."
+        verb = inflect(pools, "reports", "report")
+        text = f"{subject} on {join_truncated(nodes)} {verb} ONLINE and no errors."
         yield Finding(Severity.OK, text)
     yield from _check_running_scans(context, pools)
 

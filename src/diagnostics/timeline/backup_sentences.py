@@ -72,7 +72,7 @@ def _describe_results(
         return text + _format_failed_thaws(formatter, results)
     is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
     if is_large and group[0].is_backup_job and all(e.task and e.task.succeeded for e in group):
-        return _describe_clean_runs(formatter, group)
+        return _describe_task_status(formatter, group)
     latest = "; this is the latest backup" if group[0].is_latest_backup else ""
     text = f"{actor} backed up {_format_backups(formatter, group, successes)}"
     return text + _format_failed_thaws(formatter, results) + latest
@@ -85,14 +85,25 @@ def _format_failed_thaws(formatter: NameFormatter, results: list[MachineBackup])
     return f"; the file systems of {_format_machine_names(formatter, failures)} failed to thaw"
 
 
-def _describe_clean_runs(formatter: NameFormatter, group: EntryGroup) -> str:
-    """Describe tasks that ended with OK. A task does so even if it could not thaw a guest."""
+def _describe_task_status(formatter: NameFormatter, group: EntryGroup) -> str:
+    """Give the status of tasks that did not fail. Even with OK, their logs can have errors."""
     title = _format_backup_title(formatter, group)
-    outcome = "with at least one failed thaw" if group[0].has_thaw_error else "without errors"
-    text = f"{title}{_format_storage(group)} ran {outcome}"
+    text = f"{title}{_format_storage(group)} ended {_format_status(group)}"
+    text += _format_run_times(formatter, group)
+    return f"{text}; at least one thaw command failed" if group[0].has_thaw_error else text
+
+
+def _format_status(group: EntryGroup) -> str:
+    are_ok = [bool(entry.task and entry.task.status == "OK") for entry in group]
+    if all(are_ok):
+        return "with OK"
+    return "partly with OK and partly with warnings" if any(are_ok) else "with warnings"
+
+
+def _format_run_times(formatter: NameFormatter, group: EntryGroup) -> str:
     if _format_run_count(group) and group[0].has_failed_runs:
-        return f"{text} in these runs: {_format_runs(formatter, group)}"
-    text += _format_nodes(formatter, group)
+        return f" in these runs: {_format_runs(formatter, group)}"
+    text = _format_nodes(formatter, group)
     if _format_run_count(group):
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
@@ -146,7 +157,7 @@ def _describe_backups_without_results(formatter: NameFormatter, group: EntryGrou
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     if first.failed:
         return f"{title}{place} failed{_format_run_count(group)}{error}"
-    return _describe_clean_runs(formatter, group)
+    return _describe_task_status(formatter, group)
 
 
 def _format_run_count(group: EntryGroup) -> str:

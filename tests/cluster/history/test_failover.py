@@ -60,7 +60,7 @@ def test_a_gap_in_the_usage_names_the_node_that_serves_the_data(replay_call):
 
 def test_the_last_good_run_of_a_job_names_only_the_nodes_where_it_worked(replay_call):
     text = replay_call("backup-fails-on-one-node", 0).text
-    assert "without errors in these runs: today 06:13 (on pve1, pve2), today 06:03," in text
+    assert "ended with OK in these runs: today 06:13 (on pve1, pve2), today 06:03," in text
 
 
 def test_a_restart_loop_leaves_the_running_time_unknown(replay_call):

@@ -121,8 +121,8 @@ def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
     (notice,) = overview.data["attention"]
     assert notice.startswith("NOTICE: The backup of VM 100 (db) ")
     assert f'"{error}". They may still be frozen, so check that the guest responds.' in notice
-    assert "ran with at least one failed thaw" in overview.text
-    assert "without errors" not in overview.text
+    (line,) = (line for line in overview.data["done"] if "pve1" in line)
+    assert line.endswith("; at least one thaw command failed.")
     assert notice in call(*state, tool="list_machines", name="100").text
     assert "thaw" not in call(*state, tool="list_machines", name="101").text
 
@@ -130,7 +130,7 @@ def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
 def test_a_failed_thaw_is_no_clean_run_among_more_runs_than_the_timeline_reads(call):
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(1, 25)]
     answer = call(NIGHTLY_JOB, *earlier, add_backup_with_error(THAW_ERRORS[0]), since="30d")
-    assert "failed thaw" in " ".join(answer.data["done"])
+    assert "thaw command failed" in " ".join(answer.data["done"])
 
 
 @pytest.mark.parametrize("error", [THAW_ERRORS[0], AGENT_ERROR])
@@ -138,7 +138,7 @@ def test_a_failed_freeze_alone_is_no_finding(call, error):
     backup = add_backup_with_error(error.replace("thaw", "freeze"), "fs-freeze")
     overview = call(NIGHTLY_JOB, backup, PVE2_BACKUP)
     assert not overview.data["attention"]
-    assert "ran without errors" in overview.text
+    assert "ended with OK on pve1, pve2." in overview.text
 
 
 RESET = {"upid": "UPID:pve1:1:qmreset:100:", "node": "pve1", "type": "qmreset", "id": "100"}

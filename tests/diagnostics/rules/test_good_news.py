@@ -48,13 +48,19 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
             "show whether a machine could start on another node."
         ),
         "Ceph reports HEALTH_OK.",
-        "All 2 ZFS pools on pve1 are ONLINE without errors.",
+        "All 2 ZFS pools on pve1 report ONLINE and no errors.",
         "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",
         (
-            "The package lists on pve1, pve2, pve3 have no newer Proxmox packages. Only Proxmox's "
-            "own packages were checked, not the rest of Debian."
+            "The package lists on pve1, pve2, pve3, whose age is unknown, have no newer Proxmox "
+            "packages. Only Proxmox's own packages were checked, not the rest of Debian."
         ),
     ]
+
+
+def test_the_heading_of_good_news_gives_no_verdict(ask):
+    sections = ask(HEALTHY_ZFS_POOLS).text.split("\n\n")
+    (section,) = (section for section in sections if "ZFS pools" in section)
+    assert section.startswith("Other checks\n")
 
 
 CASES_WITHOUT_GOOD_NEWS = {

@@ -112,7 +112,7 @@ def test_a_version_past_its_end_of_life_gets_a_notice(
     ids=["apt-get update failed", "lost", "outdated", "tasks lost"],
 )
 def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override):
-    assert "- The package lists on pve2, pve3 have no newer Proxmox packages." in ask(override).text
+    assert "- The package lists on pve2, pve3, whose age is unknown, have no" in ask(override).text
 
 
 def test_pending_updates_say_that_other_packages_were_not_checked(ask):
@@ -126,12 +126,12 @@ def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
     cluster.start(monkeypatch)
     client = new_client()
     for _ in range(2):
-        assert "lists on pve1, pve2, pve3 have" in " ".join(client.get_overview().good_news)
+        assert "lists on pve1, pve2, pve3, whose" in " ".join(client.get_overview().good_news)
     cluster.clock.sleep(120)
     refresh = add_finished_task("aptupdate", "", -1)
     cluster.change_to(healthy_recording(refresh, use_health_recording("updates", "updates wait")))
     overview = client.get_overview()
-    assert "lists on pve2, pve3 have" in " ".join(overview.good_news)
+    assert "lists on pve2, pve3, whose" in " ".join(overview.good_news)
     assert overview.not_seen[0].startswith("the latest updates on pve1: ")
     assert "Updates are available on pve1" in " ".join(client.get_overview().attention)
 
@@ -163,7 +163,7 @@ def test_a_node_without_a_repository_gets_a_notice_and_no_good_news(ask, offered
     )
     assert (notice in text) is lacks_repository
     nodes = "pve2, pve3" if lacks_repository else "pve1, pve2, pve3"
-    assert f"The package lists on {nodes} have no newer" in text
+    assert f"The package lists on {nodes}, whose age is unknown, have no newer" in text
 
 
 def test_a_mirror_without_an_origin_counts_if_it_has_an_update(ask):

@@ -339,7 +339,7 @@ def test_all_pools_are_called_healthy_only_if_none_is_full_or_missing(
     monkeypatch, state, is_confirmed
 ):
     answer = replay_state(monkeypatch, f"zfs/{state}", 0)
-    assert ("ONLINE without errors" in answer.text) is is_confirmed
+    assert ("ONLINE and no errors" in answer.text) is is_confirmed
 
 
 def test_failed_log_and_cache_devices_are_named_with_their_roles(list_problems):

@@ -25,7 +25,7 @@ def test_good_runs_are_listed_if_the_same_job_failed(ask_in_the_morning, storage
     text = ask_in_the_morning(
         *PREVIOUS_BACKUPS, PVE2_BACKUP, failure, tool="list_infrastructure", since="2d"
     ).text
-    (line,) = [line for line in text.splitlines() if "ran without errors" in line]
+    (line,) = [line for line in text.splitlines() if "ended with OK" in line]
     assert bool(re.search(r"in these runs: \w+ 20:00 \(on pve2\), \w+ 20:00\.$", line)) is is_marked
 
 
@@ -59,8 +59,8 @@ def test_a_failed_thaw_concerns_only_its_run_and_its_node(ask_in_the_morning, ni
     week = add_week_with_a_failed_thaw(nights_ago, PVE1_MACHINES)
     clean, failed = ask_in_the_morning(week, tool="list_infrastructure", since="7d").data["done"]
     assert failed.startswith(f"{day} 20:00")
-    assert failed.endswith("ran with at least one failed thaw on pve1.")
-    assert "ran without errors in these runs: " in clean
+    assert failed.endswith("ended with OK on pve1; at least one thaw command failed.")
+    assert "ended with OK in these runs: " in clean
     assert f"{day} 20:00 (on pve2)" in clean
 
 
@@ -87,7 +87,7 @@ def test_a_busy_timeline_keeps_a_failed_thaw(ask_in_the_morning):
     week = add_week_with_a_failed_thaw(3, PVE1_MACHINES)
     text = ask_in_the_morning(week, *changes, tool="list_infrastructure", since="7d").text
     assert "Not listed: " in text
-    assert "at least one failed thaw on pve1" in text
+    assert "on pve1; at least one thaw command failed" in text
 
 
 @pytest.mark.parametrize("arguments", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
@@ -98,7 +98,7 @@ def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(
     week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(8, 28)]
     text = ask_in_the_morning(week, *earlier, since=since, **arguments).text
-    assert re.search("at least one failed thaw on pve1|failed to thaw", text)
+    assert re.search("on pve1; at least one thaw command failed|failed to thaw", text)
     assert ("a thaw may have failed in other runs too" in text) is has_note
 
 
@@ -106,7 +106,7 @@ def test_the_unread_logs_of_another_node_give_no_note_on_thaws(ask_in_the_mornin
     text = ask_in_the_morning(
         add_week_with_a_failed_thaw(0, PVE1_MACHINES), node="pve1", since="2d"
     ).text
-    assert "at least one failed thaw" in text
+    assert "at least one thaw command failed" in text
     assert "other runs too" not in text
 
 
@@ -119,8 +119,33 @@ def test_unread_backups_of_a_single_machine_give_the_note_on_thaws(ask_in_the_mo
 def test_unread_logs_give_no_note_without_a_failed_thaw(ask_in_the_morning):
     runs = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(28)]
     text = ask_in_the_morning(*runs, tool="list_infrastructure", since="30d").text
-    assert "ran without errors" in text
+    assert "ended with OK" in text
     assert "thaw" not in text
+
+
+def test_runs_with_unread_logs_get_only_the_status_of_their_tasks(ask_in_the_morning):
+    starts = [LAST_NIGHT - n * DAY for n in range(30)]
+    runs = [add_backup_task(start, *PVE1_MACHINES) for start in starts]
+    thaws = map(fail_thaw, starts[1:])
+    (line,) = ask_in_the_morning(*runs, *thaws, tool="list_infrastructure", since="30d").data[
+        "done"
+    ]
+    assert re.search(r"ended with OK on pve1, most recently on Thu at 20:00\.$", line)
+
+
+@pytest.mark.parametrize(
+    ("since", "status"),
+    [("1d", "with warnings"), ("2d", "partly with OK and partly with warnings")],
+)
+def test_a_run_with_warnings_is_not_said_to_be_ok(ask_in_the_morning, since, status):
+    runs = (
+        add_backup_task(LAST_NIGHT - DAY, *PVE1_MACHINES),
+        add_backup_task(
+            LAST_NIGHT, *PVE1_MACHINES, status="WARNINGS: 1", end=("TASK WARNINGS: 1",)
+        ),
+    )
+    (line,) = ask_in_the_morning(*runs, tool="list_infrastructure", since=since).data["done"]
+    assert f'Backup job "backup-nightly" ended {status} on pve1' in line
 
 
 def test_the_jobs_that_a_list_omits_give_no_note_on_thaws(ask_in_the_morning):
