@@ -64,7 +64,7 @@ def fetch_address_conflicts(selection: Selection) -> Details:
 def _describe_start_conflict(conflict: StartConflict) -> str:
     machine = conflict.machine
     text = (
-        f"Starting {machine.short} would cause an address conflict: {conflict.describe_holders()}. "
+        f"Starting {machine.short} can cause an address conflict: {conflict.describe_holders()}. "
         f"Ask the user before starting {machine.short}."
     )
     if conflict.starts_at_boot and not (machine.managed or is_locked_at_boot(machine)):
@@ -79,8 +79,8 @@ def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
         if addresses := _describe_shared_addresses(first_config, second_config):
             text = (
                 f"{first.label} and {second.label} are both running, and both are configured with "
-                f"{addresses}. If they are on the same network, this is an address conflict. Check "
-                "the network settings of both."
+                f"{addresses}. If they are on the same network, this can be an address conflict. "
+                "Check the network settings of both."
             )
             yield Finding(Severity.WARNING, text)
 

@@ -13,7 +13,7 @@ NETWORK = "name=eth0,bridge=vmbr0,type=veth"
 STATIC = f"{NETWORK},ip=10.0.0.53/24,gw=10.0.0.1"
 DHCP = f"{NETWORK},hwaddr={MAC},ip=dhcp"
 NOTICE = (
-    "NOTICE: Starting CT 204 (dns2) would cause an address conflict: CT 200 (dns) on pve1 is "
+    "NOTICE: Starting CT 204 (dns2) can cause an address conflict: CT 200 (dns) on pve1 is "
     "running, and is also configured with {}. Ask the user before starting CT 204 (dns2)."
 )
 
@@ -196,7 +196,7 @@ def test_a_restored_vm_with_only_a_mac_address_gets_the_notice(ask, arguments):
     tags = [set_machine(f"qemu/{vm_id}", tags="lab") for vm_id in (100, 101, 102, 105, 401)]
     answer = ask(*ERP, *ERP_COPY, *tags, tool="list_machines", **arguments)
     (notice,) = list_conflicts(answer)
-    assert f"Starting VM 401 (erp-test) would cause an address conflict: {ERP_HOLDER}" in notice
+    assert f"Starting VM 401 (erp-test) can cause an address conflict: {ERP_HOLDER}" in notice
 
 
 def test_a_restored_container_with_dhcp_gets_the_notice(look_up):

@@ -61,11 +61,15 @@ def advise_on_single_node(patch, ha_status):
 def test_the_guests_of_a_node_that_is_cut_off_stay_off_after_its_reboot(monkeypatch):
     no_quorum = set_response(HA_STATUS, NO_COROSYNC[HA_STATUS])
     risk, *others = advise_on_single_node(monkeypatch, no_quorum)
-    assert risk == "pve has NO QUORUM. After a reboot, its machines stay off until it has quorum."
-    assert "will stay stopped until pve has quorum, although Start at boot is on" in " ".join(
-        others
+    assert (
+        risk
+        == "pve has NO QUORUM. After a reboot, its machines stay off at least until it has quorum."
     )
-    assert "restarts" not in " ".join(others)
+    assert (
+        "will stay stopped at least until pve has quorum, although Start at boot is on"
+        in " ".join(others)
+    )
+    assert "restart" not in " ".join(others)
 
 
 @pytest.mark.parametrize(
@@ -78,14 +82,14 @@ def test_the_guests_of_a_node_that_is_cut_off_stay_off_after_its_reboot(monkeypa
 )
 def test_the_reboot_of_a_standalone_host_gets_no_word_on_quorum(monkeypatch, ha_status):
     advice = " ".join(advise_on_single_node(monkeypatch, ha_status))
-    assert "Rebooting pve restarts" in advice
+    assert "Rebooting pve stops and then tries to restart" in advice
     assert "quorum" not in advice.lower()
 
 
 def test_a_node_that_lists_its_peers_promises_no_restart_without_quorum(monkeypatch):
     advice = advise(monkeypatch, "qdevice-node-and-qnetd-off", "pve1")
-    assert "CT 200 (dns) will stay stopped until pve1 has quorum" in advice
-    assert "restarts" not in advice
+    assert "CT 200 (dns) will stay stopped at least until pve1 has quorum" in advice
+    assert "restart" not in advice
 
 
 def test_the_return_of_the_qdevice_is_noticed(monkeypatch):

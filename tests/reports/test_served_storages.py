@@ -209,7 +209,9 @@ def test_no_restart_is_promised_that_needs_a_guest_of_the_same_node(list_machine
     config = set_response("/nodes/pve1/lxc/200/config?current=1", {"onboot": 1, "mp0": source})
     active = set_row("/nodes/pve1/storage", "storage", "media", type="nfs", active=1)
     advice = list_section(list_machines(config, active, node="pve1"), "If pve1")
-    (promise,) = (line for line in advice if line.startswith("Rebooting pve1 restarts"))
+    (promise,) = (
+        line for line in advice if line.startswith("Rebooting pve1 stops and then tries to restart")
+    )
     assert ("CT 200" in promise) is not bool(outcome)
     assert (f"After the reboot, CT 200 (ct) {outcome}" in " ".join(advice)) is bool(outcome)
 

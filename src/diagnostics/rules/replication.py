@@ -92,7 +92,10 @@ def _describe_failover(replicas: list[StaleReplica], now: float) -> str:
         for replica in replicas
         if replica.is_used_by_ha and replica.last_sync != 0
     )
-    return starts and f"In a failover, HA could start {starts}. All later writes would be lost."
+    if not starts:
+        return ""
+    # The cause of a failing job, such as a missing storage, can prevent the start too.
+    return f"In a failover, HA would at best start {starts}. All later writes would be lost."
 
 
 def _describe_failover_without_sync(replicas: list[StaleReplica]) -> str:

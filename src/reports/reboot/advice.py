@@ -77,7 +77,9 @@ OUTCOME_TEMPLATES = {
         "After the reboot, {machines} will stay stopped: Start at boot is off."
     ),
     RebootOutcome.GOES_DOWN: "Rebooting {node} stops {machines}. Start at boot could not be read.",
-    RebootOutcome.RESTARTS: "Rebooting {node} restarts {machines}: Start at boot is on.",
+    RebootOutcome.RESTARTS: (
+        "Rebooting {node} stops and then tries to restart {machines}: Start at boot is on."
+    ),
     RebootOutcome.STARTS: (
         "At boot, {node} tries to start {machines}: stopped now, but Start at boot is on."
     ),
@@ -87,8 +89,8 @@ OUTCOME_TEMPLATES = {
 }
 OUTCOME_TEMPLATES_WITHOUT_QUORUM = OUTCOME_TEMPLATES | {
     RebootOutcome.RESTARTS: (
-        "After the reboot, {machines} will stay stopped until {node} has quorum, although Start at "
-        "boot is on."
+        "After the reboot, {machines} will stay stopped at least until {node} has quorum, although "
+        "Start at boot is on."
     ),
 }
 HA_TEMPLATES_BY_POLICY = {
@@ -102,7 +104,7 @@ HA_TEMPLATES_BY_POLICY = {
     ),
     "unknown": "HA either stops {machines} or tries to migrate them ({reason}).",
 }
-DEFAULT_HA_TEMPLATE = "HA stops {machines} until {node} has rebooted ({reason})."
+DEFAULT_HA_TEMPLATE = "HA stops {machines} at least until {node} has rebooted ({reason})."
 
 
 def prefetch_reboot_impact(selection: Selection) -> Details:

@@ -21,7 +21,7 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     """Say that the cluster keeps quorum, that it loses quorum, or why that is unknown."""
     reader = reboot.reader
     if len(reader.nodes) == 1:  # without corosync, a node of a cluster also lists only itself
-        effect = "After a reboot, its machines stay off until it has quorum."
+        effect = "After a reboot, its machines stay off at least until it has quorum."
         risk = f"{reboot.node} has NO QUORUM. {effect}"
         return Advice(risks=[risk]) if reboot.lacks_quorum else Advice()
     absent = " and ".join([reboot.node, *sorted(reboot.leaving)])

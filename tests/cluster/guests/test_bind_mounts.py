@@ -64,7 +64,7 @@ def test_a_bind_mount_on_a_directory_that_hangs_is_reported_without_touching_it(
     [
         ("/mnt/pve/nas/films", "will stay stopped while pve cannot use storage nas"),
         ("/mnt/pve/nas/", "may start with an empty bind mount"),
-        ("/mnt/pve/nas2", "Rebooting pve restarts"),
+        ("/mnt/pve/nas2", "Rebooting pve stops and then tries to restart"),
     ],
 )
 def test_the_reboot_advice_follows_the_bind_mount(monkeypatch, path, expected):
@@ -76,7 +76,7 @@ def test_the_reboot_advice_follows_the_bind_mount(monkeypatch, path, expected):
 def test_a_directory_can_be_mounted_although_its_storage_is_disabled(monkeypatch):
     disabled = set_row("/storage", "storage", "old", type="dir", path="/srv", disable=1)
     answer = replay_state(monkeypatch, OUTAGE, 3, mount("/srv/films"), disabled)
-    assert "restarts VM 100 (web), CT 200 (dns), CT 201" in answer.text
+    assert "tries to restart VM 100 (web), CT 200 (dns), CT 201" in answer.text
 
 
 def test_a_failed_start_says_whether_the_storage_is_back(list_container):
@@ -123,4 +123,4 @@ def test_an_optional_mount_does_not_prevent_a_start(monkeypatch):
 def test_a_storage_of_another_node_does_not_hold_a_bind_mount(monkeypatch):
     other = set_row("/storage", "storage", "other", type="dir", path="/srv", nodes="pve2")
     answer = replay_state(monkeypatch, OUTAGE, 3, mount("/srv/films"), other)
-    assert "restarts VM 100 (web), CT 200 (dns), CT 201" in answer.text
+    assert "tries to restart VM 100 (web), CT 200 (dns), CT 201" in answer.text

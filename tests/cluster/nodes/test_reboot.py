@@ -209,7 +209,7 @@ def test_no_migration_is_promised_even_without_a_known_obstacle(monkeypatch):
 @pytest.mark.parametrize(
     ("policy", "expected"),
     [
-        ("freeze", " until pve3 has rebooted"),
+        ("freeze", " at least until pve3 has rebooted"),
         ("failover", ", and tries another node if pve3 stays down"),
     ],
 )

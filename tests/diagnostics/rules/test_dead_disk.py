@@ -215,7 +215,7 @@ def test_no_restart_is_promised_on_a_thin_pool_that_was_not_read(start_host, age
     host.node_report = host.storage_report = -age
     notes = " ".join(client.get_all_machines(node="pve").notes)
     assert notes.count("depends on thin pools that were not read") == bool(age)
-    assert ("Rebooting pve restarts VM 100" in notes) is not bool(age)
+    assert ("Rebooting pve stops and then tries to restart VM 100" in notes) is not bool(age)
 
 
 def test_pending_sectors_stay_known_while_the_disk_list_is_withheld(start_host):

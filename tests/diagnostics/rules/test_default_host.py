@@ -358,7 +358,7 @@ def test_a_reboot_may_not_bring_back_a_broken_thin_pool(replay, state, overrides
     advice = " ".join(list_section(replay(state, *overrides, node="pve"), "If pve is rebooted"))
     machines = "VM 100 (web), VM 101 (db), CT 200 (dns), CT 201 (jellyfin)"
     assert (f"After the reboot, {machines} may not start" in advice) is is_doubtful
-    assert ("Rebooting pve restarts" in advice) is not is_doubtful
+    assert ("Rebooting pve stops and then tries to restart" in advice) is not is_doubtful
 
 
 @pytest.mark.parametrize("call", [{}, {"name": "201"}], ids=str)
@@ -450,7 +450,7 @@ def test_the_list_for_a_node_has_only_its_own_unmounted_disk(ask, node):
 def test_machines_may_not_start_after_a_reboot_with_a_full_root_disk(replay, used, is_full):
     text = replay("healthy", set_root_disk(used), node="pve").text
     assert ("may not start because the root disk of pve is full" in text) is is_full
-    assert ("Rebooting pve restarts" in text) is not is_full
+    assert ("Rebooting pve stops and then tries to restart" in text) is not is_full
 
 
 @pytest.mark.parametrize("percent", [95, 100])

@@ -94,8 +94,8 @@ def test_machines_on_a_share_may_not_start_while_the_storage_list_times_out(repl
             "because storage nas may be unavailable: its status could not be read."
         ),
         (
-            "Rebooting pve restarts VM 100 (web), CT 200 (dns), CT 202 (old-wiki): "
-            "Start at boot is on."
+            "Rebooting pve stops and then tries to restart VM 100 (web), CT 200 (dns), CT 202 "
+            "(old-wiki): Start at boot is on."
         ),
     ]
 

@@ -97,7 +97,7 @@ def test_an_inactive_backup_server_does_not_vouch_for_the_other_storages(replay,
 def test_no_restart_is_promised_that_needs_an_unread_share(replay):
     doubt, promise = list_section(replay("four-off", 3), "If pve")
     assert "CT 201 (jellyfin) may not start because storage nas" in doubt
-    assert "restarts VM 100 (web), VM 101 (db), CT 200 (dns):" in promise
+    assert "tries to restart VM 100 (web), VM 101 (db), CT 200 (dns):" in promise
 
 
 def test_list_storage_is_advised_for_shares_while_pvestatd_is_current(replay):

@@ -172,7 +172,7 @@ def put_under_ha(recorded):
 
 
 DISABLED = set_row("/cluster/replication", "id", "100-0", disable=1)
-FAILOVER = "In a failover, HA could start VM 100 (web) on pve2 with"
+FAILOVER = "In a failover, HA would at best start VM 100 (web) on pve2 with"
 
 
 def list_replication_problems(answer):

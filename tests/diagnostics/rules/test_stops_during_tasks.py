@@ -149,4 +149,4 @@ def test_a_vm_that_is_off_during_its_backup_keeps_its_event_and_its_address_conf
     state = *stop_during_backup(7 * HOUR), *set_qemu_status("prelaunch"), *configs
     text = ask(*state, tool="list_machines", name="100").text
     assert "VM 100 (web) stopped without a Proxmox task" in text
-    assert "Starting VM 100 (web) would cause an address conflict" in text
+    assert "Starting VM 100 (web) can cause an address conflict" in text

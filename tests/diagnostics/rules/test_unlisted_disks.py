@@ -483,7 +483,7 @@ def test_the_advice_on_the_nodes_reboot_does_not_promise_a_restart(read_advice):
     assert read_advice() == [line]
     assert line in read_advice(set_resource("qemu/100", hastate="started"))
     (healthy,) = read_advice(*set_disks(SYSTEM_DISK, NAS_DISK))
-    assert healthy.startswith("Rebooting pve1 restarts")
+    assert healthy.startswith("Rebooting pve1 stops and then tries to restart")
 
 
 UNCHECKED = (
@@ -500,7 +500,7 @@ def test_the_advice_promises_no_restart_without_the_list(read_advice, fault):
 
 def test_the_advice_needs_no_list_for_other_vms(read_advice):
     (not_judged,) = read_advice(FAILED_LIST, pass_through("/dev/md0"))
-    assert not_judged.startswith("Rebooting pve1 restarts")
+    assert not_judged.startswith("Rebooting pve1 stops and then tries to restart")
     (stays_off,) = read_advice(FAILED_LIST, pass_through(onboot=0))
     assert stays_off.endswith("Start at boot is off.")
 
