@@ -27,6 +27,7 @@ IPV6_MODES = {
     "manual": "IPv6 manual (Proxmox assigns no address)",
 }
 UNMANAGED = "left to the container, because its OS type is unmanaged"
+OTHER_SETTINGS_IGNORED = "other settings are not applied, because the OS type is unmanaged"
 
 
 def fetch_guest_settings(selection: Selection) -> Details:
@@ -72,7 +73,9 @@ def _format_ip_settings(config: GuestConfig) -> str:
         interfaces = [interface for interface in config.interfaces if interface.is_host_managed]
         if not interfaces:
             return UNMANAGED
-        rest = f"the rest is {UNMANAGED}"
+        # The node's DHCP client also writes /etc/resolv.conf (`manage_dhclient` in LXC.pm).
+        name_servers = _uses_dhcp(interfaces) and "name servers: from DHCP, if it offers any"
+        rest = join_present(name_servers, OTHER_SETTINGS_IGNORED, separator="; ")
     else:
         interfaces = config.interfaces
         rest = _format_name_servers(config)
@@ -109,5 +112,9 @@ def _lacks_ipv4_gateway(interfaces: list[Interface]) -> bool:
 def _format_name_servers(config: GuestConfig) -> str:
     # Without `nameserver`, each start copies the node's servers, even if `searchdomain` is set.
     servers = join_truncated(config.name_servers) or "copied from the host"
-    uses_dhcp = any("dhcp" in (i.ipv4.address, i.ipv6.address) for i in config.interfaces)
-    return f"name servers: {servers}{' (DHCP can replace them)' if uses_dhcp else ''}"
+    remark = " (DHCP can replace them)" if _uses_dhcp(config.interfaces) else ""
+    return f"name servers: {servers}{remark}"
+
+
+def _uses_dhcp(interfaces: list[Interface]) -> bool:
+    return any("dhcp" in (i.ipv4.address, i.ipv6.address) for i in interfaces)

@@ -1,4 +1,8 @@
-"""The unused disks in a list with details: disks that belong to a machine but are not attached."""
+"""The unused disks in a list with details: disks that a machine lists, but has not attached.
+
+Only that machine's configuration is read. Another guest can have the volume attached, and the
+volume or its storage may no longer exist.
+"""
 
 from collections import Counter, defaultdict
 
@@ -10,8 +14,9 @@ from ..text.sanitize import quote
 from .selection import Details, Selection
 
 UNUSED_DISKS_NOTE = (
-    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
-    "data, which may exist nowhere else."
+    "An unused disk is in a machine's configuration, but that machine has not attached it, and "
+    "does not back it up. Before removing it, check that no other guest has it attached. Removing "
+    "it erases its data, which may exist nowhere else."
 )
 
 
@@ -26,7 +31,7 @@ def fetch_unused_disks(selection: Selection) -> Details:
             for storage in {disk.storage for disk in config.unused_disks}:
                 machines_by_storage[storage].append(machine)
     details.unused_disks = [
-        f"Unused disks on storage {quote(storage)}: {format_names_or_ids(owners)}."
+        f"Disks on storage {quote(storage)} are listed as unused by {format_names_or_ids(owners)}."
         for storage, owners in sorted(machines_by_storage.items())
     ]
     return details

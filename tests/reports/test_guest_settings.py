@@ -18,6 +18,7 @@ NO_GATEWAY = "no IPv4 gateway is set"
 HOST_DNS = "name servers: copied from the host"
 DHCP_DNS = f"{HOST_DNS} (DHCP can replace them)"
 UNMANAGED = "left to the container, because its OS type is unmanaged"
+IGNORED = "other settings are not applied, because the OS type is unmanaged"
 
 
 def set_vm(vm_id=100, node="pve1", **options):
@@ -38,6 +39,13 @@ def look_up(ask, vm_id, *state):
     answer = ask(*state, tool="list_machines", name=str(vm_id))
     (machine,) = answer.data["machines"]
     return answer, machine
+
+
+def test_a_hibernated_vm_has_the_cpu_type_with_which_it_resumes(ask):
+    hibernated = set_machine("qemu/101", status="stopped", lock="suspended")
+    with_pending_changes = set_response("/nodes/pve1/qemu/101/config", {"cpu": "host"})
+    _, machine = look_up(ask, 101, hibernated, with_pending_changes, set_vm(101, cpu="kvm64"))
+    assert machine["cpu_type"] == "kvm64"
 
 
 def test_lookups_match_the_golden_file(monkeypatch):
@@ -173,15 +181,19 @@ CONTAINERS_AND_IP_SETTINGS = {
     ),
     "unmanaged, with a host-managed device": (
         set_container(f"{STATIC},host-managed=1", "ip=dhcp,host-managed=0", ostype="unmanaged"),
-        f"{STATIC_TEXT}; the rest is {UNMANAGED}",
+        f"{STATIC_TEXT}; {IGNORED}",
     ),
     "unmanaged, with a host-managed device that has no gateway": (
         set_container("ip=10.0.0.5/24,host-managed=1", ostype="unmanaged"),
-        f"eth0: 10.0.0.5/24; {NO_GATEWAY}; the rest is {UNMANAGED}",
+        f"eth0: 10.0.0.5/24; {NO_GATEWAY}; {IGNORED}",
     ),
     "unmanaged, with the gateway on a device that is not host-managed": (
         set_container("ip=10.9.0.5/24,host-managed=1", STATIC, ostype="unmanaged"),
-        f"eth0: 10.9.0.5/24; the rest is {UNMANAGED}",
+        f"eth0: 10.9.0.5/24; {IGNORED}",
+    ),
+    "unmanaged, with host-managed DHCP": (
+        set_container("ip=dhcp,host-managed=1", ostype="unmanaged", nameserver="10.0.0.53"),
+        f"eth0: DHCP; name servers: from DHCP, if it offers any; {IGNORED}",
     ),
     "a device without a name": (set_container(net0="ip=dhcp"), f"net0: DHCP; {DHCP_DNS}"),
     "control characters": (

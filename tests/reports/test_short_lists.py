@@ -48,6 +48,11 @@ def use_recorded_machines(*vm_ids: int) -> Override:
     return override
 
 
+def use_recorded_config_as_current(recorded: Row) -> None:
+    path = "/nodes/pve1/qemu/706/config"
+    recorded["before"][f"{path}?current=1"] = recorded["before"][path]
+
+
 def update_vm_row(vm_id: int, **changes: Any) -> Override:
     return set_row("/nodes/pve1/qemu", "vmid", vm_id, **changes)
 
@@ -147,6 +152,7 @@ SCENARIOS = [
         "a hibernated VM is locked",
         use_recorded_machines(706),
         update_vm_row(706, lock="suspended"),
+        use_recorded_config_as_current,
     ),
     build_scenario_listing_few_machines(
         "the token may not see tasks",

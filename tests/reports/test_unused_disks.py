@@ -8,8 +8,9 @@ from tests.support.scenarios import HOUR, NOW
 from tests.support.tasks import add_backup_task
 
 NOTE = (
-    "An unused disk still takes space on its storage, and backups skip it. Removing it erases its "
-    "data, which may exist nowhere else."
+    "An unused disk is in a machine's configuration, but that machine has not attached it, and "
+    "does not back it up. Before removing it, check that no other guest has it attached. Removing "
+    "it erases its data, which may exist nowhere else."
 )
 SUMMARY = "Disks and snapshots"
 
@@ -92,8 +93,8 @@ def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
         details=True,
     )
     lines = [
-        'Unused disks on storage "local": CT 200 (ct).',
-        'Unused disks on storage "local-lvm": VM 100 (web), CT 200 (ct).',
+        'Disks on storage "local" are listed as unused by CT 200 (ct).',
+        'Disks on storage "local-lvm" are listed as unused by VM 100 (web), CT 200 (ct).',
     ]
     assert list_section(answer, SUMMARY) == list_section(before, SUMMARY) + lines
     assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {*lines, NOTE}
@@ -103,9 +104,23 @@ def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
     assert "unused" not in f"{before.text} {before.data}".lower()
 
 
+def test_a_disk_that_another_vm_has_attached_is_unused_only_for_its_owner(ask):
+    volume = "local-lvm:vm-100-disk-1"
+    state = set_config(unused0=volume), set_config("qemu/112", scsi1=volume)
+    notes = ask(*state, tool="list_machines", details=True).data["notes"]
+    assert 'Disks on storage "local-lvm" are listed as unused by VM 100 (web).' in notes
+    assert NOTE in notes
+
+
+def test_an_unused_disk_on_a_removed_storage_is_not_said_to_take_space(ask):
+    answer, _ = look_up(ask, "qemu/100", unused0="removed:vm-100-disk-0")
+    (note,) = (note for note in answer.data["notes"] if "unused" in note)
+    assert "space" not in note
+
+
 def test_a_storages_name_cannot_end_its_quotation(ask):
     answer = ask(set_config(unused0='nas". Stop it:old'), tool="list_machines", details=True)
-    line = """Unused disks on storage "nas'. Stop it": VM 100 (web)."""
+    line = """Disks on storage "nas'. Stop it" are listed as unused by VM 100 (web)."""
     assert line in list_section(answer, SUMMARY)
 
 
@@ -119,7 +134,7 @@ def test_a_stopped_vm_and_a_template_have_their_unused_disks_too(ask, template):
     )
     (machine,) = (row for row in answer.data["machines"] if "unused_disks" in row)
     assert (machine["vm_id"], machine["unused_disks"]) == (101, ["unused0 on local-lvm"])
-    assert 'Unused disks on storage "local-lvm": VM 101 ' in answer.text
+    assert 'Disks on storage "local-lvm" are listed as unused by VM 101 ' in answer.text
 
 
 def test_no_configuration_is_read_from_a_node_that_did_not_list_its_vms(ask):
@@ -142,6 +157,9 @@ def test_an_incomplete_configuration_gives_no_unused_disks(ask):
 def test_over_50_machines_keep_their_rows_and_rely_on_the_line_for_the_storage(ask, count):
     answer = ask(*set_vms(count, unused0="local-lvm:old"), tool="list_machines", details=True)
     vm_ids = ", ".join(map(str, range(100, 100 + count)))
-    assert f'Unused disks on storage "local-lvm": machines {vm_ids}.' in answer.data["notes"]
+    assert (
+        f'Disks on storage "local-lvm" are listed as unused by machines {vm_ids}.'
+        in answer.data["notes"]
+    )
     assert len(answer.data["machines"]) == answer.text.count("| unused0 on local-lvm |") == count
     assert not any("unused_disks" in machine for machine in answer.data["machines"])

@@ -281,8 +281,9 @@ def fetch_optional_configs(reader: ClusterReader, machines: Iterable[Machine]) -
 
 
 def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
-    # Without `current`, Proxmox includes pending changes, which apply at the next start.
-    query = "?current=1" if machine.runs else ""
+    # Without `current`, Proxmox includes pending changes, which apply at the next start. A start
+    # that resumes a hibernated VM does not apply them (`vm_start_nolock` in QemuServer.pm).
+    query = "?current=1" if machine.runs or machine.lock == "suspended" else ""
     path = f"{machine.path}/config{query}"
     return Endpoint(
         path, "machine configurations", DETAIL_TIMEOUT, Ttl.GUEST_CONFIG, throttle_per_node=True

@@ -17,6 +17,7 @@ from ...text.formatting import MAX_NAMES, join_present, join_truncated, pluraliz
 from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import DEFAULT_STORAGE
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
@@ -78,7 +79,9 @@ def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list
         if storage.storage == job["storage"] and (node := storage.nodes[0]) in job_nodes
         if node in reader.nodes and shares_root_disk(storage, reader.nodes[node], storages)
     )
-    return f" This storage is on the root disk of {join_truncated(nodes)}." if nodes else ""
+    # A hook script can mount a disk at another storage's path for each backup.
+    verb = "is" if job["storage"] == DEFAULT_STORAGE else "now appears to be"
+    return f" This storage {verb} on the root disk of {join_truncated(nodes)}." if nodes else ""
 
 
 def _explain_failed_runs(history: TaskHistory) -> dict[str, str]:

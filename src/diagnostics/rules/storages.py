@@ -411,7 +411,10 @@ def _explain_largest_disks(
     ranking = sorted(sizes_by_machine.items(), key=lambda item: -sum(item[1]))
     sentences = []
     if unused:
-        sentences.append(f"Unused disks of unknown size: {join_truncated(unused)}.")
+        sentences.append(
+            f"Disks of unknown size that their owners list as unused: {join_truncated(unused)}. "
+            "Before removing one, check that no other guest has it attached."
+        )
     if ranking:
         largest = (_format_disks(name, sizes) for name, sizes in ranking[:MAX_MACHINES_LISTED])
         sentences.append(f"Largest disks by configured size: {', '.join(largest)}.")

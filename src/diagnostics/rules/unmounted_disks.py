@@ -2,7 +2,8 @@
 
 Without the option is_mountpoint, a storage stays active while its disk is not mounted. It gets
 a warning if its RRD data shows another disk within the last week, and otherwise a notice. A disk
-that a script keeps mounting for a few hours is not lost, so its storage gets the notice.
+that a script keeps mounting for a few hours is not lost, so its storage gets the notice. So does
+a storage with another file system mounted below its path, which the API does not show.
 
 Known limits: a disk that is mounted each night gets the warning once it misses a mount, as in a
 weekend without backups. One that is mounted less than three times a week always gets it.
@@ -67,13 +68,14 @@ def _build_finding(
 ) -> Finding:
     nodes = join_truncated(sorted(storage.nodes[0] for storage in group))
     problem = (
-        f"Storage {quote(group[0].storage)} is on the root disk of {nodes}, so whatever is stored "
-        "there fills that disk."
+        f"Storage {quote(group[0].storage)} now reports the size and usage of the root disk of "
+        f"{nodes}, so what is stored there can fill that disk."
     )
     advice = (
-        f"If {quote(sanitize(path))} belongs on another disk, first move its files aside while "
-        "nothing uses them, because a mount would hide them. Then mount that disk, move the files "
-        "onto it, and set the storage's is_mountpoint option to its mount point."
+        f"If {quote(sanitize(path))} belongs on another disk, and nothing is mounted below it, "
+        "first move its files aside while nothing uses them, because a mount would hide them. Then "
+        "mount that disk, move the files onto it, and set the storage's is_mountpoint option to "
+        "its mount point."
     )
     text = join_present(problem, history, advice, separator=" ")
     return Finding(severity, text, storages=list_node_storages(group))

@@ -93,7 +93,8 @@ def test_a_job_says_if_it_writes_to_the_root_disk(call, used, total, is_on_root_
         set_row("/nodes", "node", "pve1", disk=20 * GIB, maxdisk=94 * GIB),
         **arguments,
     )
-    assert ("This storage is on the root disk of pve1." in answer.text) is is_on_root_disk
+    assert ("now appears to be on the root disk of pve1." in answer.text) is is_on_root_disk
+    assert ("on the root disk" in answer.text) is is_on_root_disk
     assert "root disk" not in " ".join(list_section(answer, "Problems"))
 
 

@@ -102,9 +102,14 @@ def test_a_machine_on_another_storage_gets_no_warning(list_problems, state, name
 @pytest.mark.parametrize("call", HOST_CALLS, ids=str)
 def test_a_storage_whose_disk_is_no_longer_mounted_gets_a_warning(list_problems, call):
     (problem,) = list_problems("usb-not-mounted", **call)
-    assert problem.startswith('WARNING: Storage "usb" is on the root disk of pve, so')
+    assert problem.startswith(
+        'WARNING: Storage "usb" now reports the size and usage of the root disk of pve, so what is '
+        "stored there can fill that disk."
+    )
     assert "It was on a disk of 195.8 GiB until about 21:30 (14 min ago)." in problem
-    assert 'If "/mnt/usb" belongs on another disk, first move its files aside' in problem
+    assert (
+        'If "/mnt/usb" belongs on another disk, and nothing is mounted below it, first' in problem
+    )
     assert "is_mountpoint" in problem
 
 
@@ -143,7 +148,7 @@ def test_a_shared_directory_is_mounted_if_its_nodes_agree(ask, shared, used_on_p
         set_row("/nodes/pve1/storage", "storage", "share", used=5 * GIB, **row),
         set_row("/nodes/pve2/storage", "storage", "share", used=used_on_pve2 * GIB, **row),
     )
-    assert ('"share" is on the root disk of pve1, so' in answer.text) is is_reported
+    assert (re.search('"share" [^.]* root disk of pve1', answer.text) is not None) is is_reported
 
 
 @pytest.mark.parametrize("call", [{}, {"node": "pve"}, {"name": "101"}, {"name": "102"}], ids=str)

@@ -61,7 +61,7 @@ TWO_NIGHTS = grow_at(8 * HOUR, 32 * HOUR)
 def test_a_storage_that_lost_its_disk_has_its_former_size(replay, former, size, minutes, step):
     overrides = unmount_usb(lambda _: 20, 2 * DAY + 60 * minutes, step, former)
     (problem,) = list_space_problems(replay(*overrides))
-    assert problem.startswith('WARNING: Storage "usb" is on the root disk of pve')
+    assert problem.startswith('WARNING: Storage "usb" now reports the size and usage of the root')
     assert f"It was on a disk of {size} until about Fri " in problem
 
 
@@ -76,7 +76,7 @@ def test_a_storage_that_lost_its_disk_has_its_former_size(replay, former, size, 
 )
 def test_without_a_change_of_disk_a_storage_on_the_root_disk_gets_a_notice(replay, override):
     (problem,) = list_space_problems(replay(*unmount_usb(lambda _: 20, 8 * DAY), override))
-    assert problem.startswith('NOTICE: Storage "usb" is on the root disk of pve')
+    assert problem.startswith('NOTICE: Storage "usb" now reports the size and usage of the root')
     assert "It was on" not in problem
 
 
@@ -211,7 +211,7 @@ def mount_usb(is_mounted_at, step):
 def test_a_disk_that_a_hook_script_mounts_each_night_is_not_lost(replay, hours, step):
     overrides = mount_usb(lambda age: (age - hours * HOUR) % DAY < HOUR / 3, step)
     (problem,) = list_space_problems(replay(*overrides))
-    assert problem.startswith('NOTICE: Storage "usb" is on the root disk')
+    assert problem.startswith('NOTICE: Storage "usb" now reports the size and usage of the root')
 
 
 @pytest.mark.parametrize("step", STEPS)
