@@ -276,16 +276,24 @@ def test_a_qdevice_on_the_other_node_keeps_its_vote(monkeypatch):
 def test_a_qdevice_elsewhere_keeps_its_vote(monkeypatch):
     advice = advise(monkeypatch, "qdevice-healthy", "pve2", report_address("10.16.1.6"))
     assert "keeps quorum without pve2 (2 of 3 votes, 2 needed)" in advice
-    assert "First check" not in advice
+    assert "does not run in" not in advice
 
 
 def test_a_long_list_asks_no_guest_and_names_those_that_may_run_the_qdevice(monkeypatch):
     state = report_address(QDEVICE_ADDRESS), add_stopped_vms, set_response("/storage", [])
     advice = advise(monkeypatch, "qdevice-healthy", "pve2", *state)
-    assert f"First check that the QDevice ({QDEVICE_ADDRESS}) does not run in VM 101" in advice
+    assert f"check that the QDevice ({QDEVICE_ADDRESS}) does not run in VM 101" in advice
 
 
-@pytest.mark.parametrize(("host", "text"), [("mail.lan", IN_GUEST), ("qnetd.lan", "First check")])
+def test_the_check_of_the_vote_names_the_guests_that_may_run_the_qdevice(monkeypatch):
+    advice = advise(monkeypatch, "qdevice-healthy", "pve1")
+    assert "check that it counts that vote." in advice
+    assert f"check that the QDevice ({QDEVICE_ADDRESS}) does not run in VM 100 (web)." in advice
+
+
+@pytest.mark.parametrize(
+    ("host", "text"), [("mail.lan", IN_GUEST), ("qnetd.lan", "does not run in")]
+)
 def test_a_qdevice_with_a_host_name_is_matched_by_name(monkeypatch, host, text):
     def rename(recorded):
         recorded["before"][QDEVICE]["data"]["QNetd host"] = f"{host}:5403"

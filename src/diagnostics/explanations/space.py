@@ -55,8 +55,9 @@ THIN_POOL_ADVICE = (
 TRIM_ADVICE = (
     "You can also run pct fstrim for each container on this storage, to release unused blocks."
 )
+# Without quorum, a rebooted container would not start again.
 READ_ONLY_CONTAINER_ADVICE = (
-    "If containers use the pool, reboot them afterwards, because they can stay read-only."
+    "Containers can stay read-only, so reboot them afterwards (in a cluster, only with quorum)."
 )
 ADVICE_BY_TYPE = {  # the first type that a group has decides
     "zfspool": ZFS_ADVICE,

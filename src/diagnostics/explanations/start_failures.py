@@ -49,7 +49,8 @@ FAILED_SETUP_PATTERN = re.compile(r"exited with status 1 / [^/]*lxc\.hook\.pre-s
 # Do not advise pct df, which leaves the container locked if a mount fails.
 FULL_ROOT_DISK_HINT = (
     "One possible cause is a full root disk in the container. If the output reports no space or "
-    "an exceeded quota, add space with pct resize, provided that the storage has room."
+    "an exceeded quota, add space with pct resize, provided that the disk has a limit (not "
+    "size=0) and the storage has room."
 )
 # pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
 DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"

@@ -28,8 +28,8 @@ from .base import Finding, Rule, RuleContext, Severity, Topic
 FULL_FILE_SYSTEM_NOTES = {  # by guest type
     # An unprivileged container cannot use ext4's reserve, so it is full at 94%.
     "lxc": (
-        "A container's writes can fail before 100%. Add space with pct resize, if the storage has "
-        "room."
+        "A container's writes can fail before 100%. If its disk has a limit (not size=0) and the "
+        "storage has room, add space with pct resize."
     ),
     "qemu": "At 100%, the guest's writes fail. Check inside the guest what uses the space.",
 }

@@ -36,11 +36,14 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
         return Advice(risks=[_explain_lost_quorum(reboot, votes, absent, lost_qdevice)])
     if reboot.lacks_quorum:  # some votes are missing that we cannot see
         return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
+    # pvecm status counts the QDevice's vote even if the reboot would take the QDevice down.
+    place_check = _advise_on_place(qdevice) if qdevice and votes.rests_on_qdevice else ""
     if doubt := _explain_doubt(reboot, votes):
-        return Advice(risks=[f"{unknown} {doubt}"])
+        return Advice(risks=[join_present(unknown, doubt, place_check, separator=" ")])
     text = join_present(
         f"The cluster keeps quorum without {absent} ({_format_votes(votes)}).",
-        qdevice and votes.rests_on_qdevice and _describe_needed_qdevice(qdevice),
+        votes.rests_on_qdevice and "That includes the QDevice's vote.",
+        place_check,
         lost_qdevice,
         has_ceph and "That is corosync's quorum, not Ceph's.",
         separator=" ",
@@ -57,12 +60,12 @@ def _describe_lost_qdevice(reboot: Reboot, qdevice: QDeviceHost | None) -> str:
     return f"The QDevice runs {place}, so its vote goes down with the node{condition}."
 
 
-def _describe_needed_qdevice(qdevice: QDeviceHost) -> str:
+def _advise_on_place(qdevice: QDeviceHost) -> str:
     if not qdevice.unknown:
-        return "That includes the QDevice's vote."
+        return ""
     return (
-        f"That includes the QDevice's vote. First check that the QDevice ({qdevice.address}) does "
-        f"not run in {format_names_or_ids(qdevice.unknown)}."
+        f"Before the reboot, check that the QDevice ({qdevice.address}) does not run in "
+        f"{format_names_or_ids(qdevice.unknown)}."
     )
 
 

@@ -371,7 +371,8 @@ def test_the_writes_of_a_container_can_fail_before_100_percent(list_problems, ca
     (problem,) = list_problems("container-root-full", **call)
     assert problem == (
         "WARNING: The root disk of CT 201 (jellyfin) on pve is 94% full. A container's writes can "
-        "fail before 100%. Add space with pct resize, if the storage has room."
+        "fail before 100%. If its disk has a limit (not size=0) and the storage has room, add "
+        "space with pct resize."
     )
 
 
@@ -461,7 +462,8 @@ def test_machines_may_not_start_after_a_reboot_with_a_full_root_disk(replay, use
 @pytest.mark.parametrize("percent", [95, 100])
 def test_containers_need_a_reboot_only_after_their_thin_pool_has_run_out(list_problems, percent):
     (problem,) = list_problems("healthy", set_storage("local-lvm", used=percent, total=100))
-    assert ("If containers use the pool, reboot them" in problem) is (percent == 100)
+    assert ("reboot them afterwards" in problem) is (percent == 100)
+    assert ("only with quorum" in problem) is (percent == 100)
     assert ("pct fstrim" in problem) is (percent == 95)
 
 

@@ -234,7 +234,7 @@ def test_status_1_of_the_pre_start_hook_may_mean_a_full_root_disk(ask, ids):
     assert problem.endswith(
         "--debug on pve1 for details. One possible cause is a full root disk in the container. "
         "If the output reports no space or an exceeded quota, add space with pct resize, provided "
-        "that the storage has room."
+        "that the disk has a limit (not size=0) and the storage has room."
     )
 
 
