@@ -46,11 +46,12 @@ from .running_backups import check_running_backups
 SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
 LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
 LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
-# Unlike a stale lock, this one must stay: a start resumes the VM and removes it.
+# A hibernated VM must keep this lock: a start resumes the VM and removes it. A running VM can have
+# it too, so it does not prove hibernation.
 HIBERNATION_ERROR = "VM is locked (suspended)"
 HIBERNATION_EXPLANATION = (
-    "The lock means that {subject} already hibernated when the backup ran. Proxmox cannot back up "
-    "a hibernated VM until a start resumes it."
+    "Hibernation sets that lock, and Proxmox does not back up a hibernated VM until a start "
+    "resumes it."
 )
 QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
 IO_ERROR_ADVICE = (
@@ -161,8 +162,7 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
     if HIBERNATION_ERROR in first.last.error:
-        subject = inflect(group, "the VM was", "the VMs were")
-        return f"{text} {HIBERNATION_EXPLANATION.format(subject=subject)}"
+        return f"{text} {HIBERNATION_EXPLANATION}"
     if TMPDIR_ERROR.search(first.last.error):
         return f"{text} {TMPDIR_EXPLANATION}"
     return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text

@@ -1,4 +1,6 @@
-"""Report the VMs whose last backup could not thaw their file systems, or found them frozen.
+"""Report the VMs whose last backup had a failed thaw command, or found the guest frozen.
+
+Windows can thaw by itself, so a failed command does not prove that a guest is frozen.
 
 This uses only the logs that the call reads anyway, which are mainly those of the latest backups.
 A frozen VM can therefore lose its finding after two more backups that cannot reach its agent.
@@ -80,7 +82,7 @@ def _explain_failures(reader: ClusterReader, group: list[tuple[Machine, BackupRe
     names = format_names_or_count(machine for machine, _ in group)
     when = reader.fetch_time_formatter().format_when(*(result.archive_time for _, result in group))
     if error := group[0][1].thaw_error:
-        problem = f"could not thaw the file systems: {quote(error)}"
+        problem = f"got an error from the command to thaw the file systems: {quote(error)}"
     else:
         problem = "found the file systems already frozen, and did not thaw them"
     return f"The backup of {names} {when} {problem}."

@@ -138,7 +138,7 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
         return NodeOutage(Severity.CRITICAL, problem, advice, command)
     is_silent = reader.nodes[node.node].get("status") == "unknown"
     if is_silent and not reader.pvestatd.probe_starting(node.node):
-        problem = "not reporting machine and storage status"
+        problem = 'shown as "unknown", so machine and storage figures may be old or missing'
         return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
     return None
 

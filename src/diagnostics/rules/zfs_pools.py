@@ -153,7 +153,7 @@ def _describe_pool_problem(pool: ZfsPool) -> str:
         return ""
     text = f"ZFS pool {quote(pool.name)} on {pool.node} is {pool.health}"
     if problems:
-        text += " but has problems" if pool.health == "ONLINE" else ""
+        text += ", but reports" if pool.health == "ONLINE" else ""
         text += f": {join_truncated(problems, '; ')}"
     return f"{text}."
 

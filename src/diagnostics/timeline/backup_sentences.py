@@ -82,7 +82,7 @@ def _format_failed_thaws(formatter: NameFormatter, results: list[MachineBackup])
     failures = [result for result in results if result.has_thaw_error]
     if not failures:
         return ""
-    return f"; the file systems of {_format_machine_names(formatter, failures)} failed to thaw"
+    return f"; the thaw command failed for {_format_machine_names(formatter, failures)}"
 
 
 def _describe_task_status(formatter: NameFormatter, group: EntryGroup) -> str:

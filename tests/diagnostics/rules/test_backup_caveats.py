@@ -121,6 +121,7 @@ def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
     overview = call(*state)
     (notice,) = overview.data["attention"]
     assert notice.startswith("NOTICE: The backup of VM 100 (db) ")
+    assert "got an error from the command to thaw the file systems" in notice
     assert f'"{error}". They may still be frozen, so check that the guest responds.' in notice
     (line,) = (line for line in overview.data["done"] if "pve1" in line)
     assert line.endswith("; at least one thaw command failed.")

@@ -1,5 +1,7 @@
 """Test how a failed backup is reported, and for which machines."""
 
+import re
+
 import pytest
 
 from tests.support.overrides import set_machine
@@ -49,16 +51,19 @@ def test_a_job_that_cannot_activate_its_storage_concerns_only_its_machines(
 
 @pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "101"}], ids=str)
 @pytest.mark.parametrize(
-    "state", [{"lock": "suspended"}, {"status": "running"}], ids=["hibernated", "resumed"]
+    "state",
+    [{"lock": "suspended"}, {"status": "running"}, {"status": "running", "lock": "suspended"}],
+    ids=["hibernated", "resumed", "running with the lock"],
 )
 def test_the_lock_of_a_hibernated_vm_is_explained(ask, state, call):
     failure = add_backup_task(NOW - HOUR, 101, _101="VM is locked (suspended)")
     answer = ask(failure, set_machine("qemu/101", **state), **call)
     for form in (answer.text, str(answer.data)):
         assert (
-            "The lock means that the VM was already hibernated when the backup ran. Proxmox cannot "
-            "back up a hibernated VM until a start resumes it."
+            "Hibernation sets that lock, and Proxmox does not back up a hibernated VM until a "
+            "start resumes it."
         ) in form
+        assert not re.search("was (already )?hibernated", form)
         assert "qm unlock" not in form
 
 

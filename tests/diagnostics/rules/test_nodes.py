@@ -240,3 +240,11 @@ def test_the_first_line_gives_the_cpu_usage_as_a_share_of_the_measured_cpus(ask)
     assert "CPU 18% of 4 measured CPUs," in answer.text.splitlines()[0]
     assert "CPU 18% of 4 measured CPUs," in answer.data["summary"]
     assert (answer.data["totals"]["cpu"], answer.data["totals"]["cpus"]) == (0.18, 6)
+
+
+def test_a_node_whose_row_alone_is_unknown_is_not_said_to_report_nothing(ask):
+    answer = ask(set_row("/nodes", "node", "pve2", status="unknown"))
+    assert (
+        'WARNING: Node pve2 is shown as "unknown", so machine and storage figures may be old or '
+        "missing. Run systemctl status pvestatd on pve2."
+    ) in answer.data["attention"]

@@ -10,9 +10,11 @@ from tests.support.overrides import (
     set_row,
     use_health_recording,
 )
+from tests.support.periods import replay_state
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario, healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import assert_golden, run_scenario
+from tests.support.zfs_layouts import POOLS, build_disk
 
 THIN_POOLS_PATH = "/nodes/pve1/disks/lvmthin"
 TANK_DETAILS_PATH = "/nodes/pve1/disks/zfs/tank"
@@ -148,3 +150,12 @@ def test_a_missing_zfs_device_has_its_former_path(ask):
     pools = set_response("/nodes/pve1/disks/zfs", [{"name": "tank", "health": "DEGRADED"}])
     details = set_response("/nodes/pve1/disks/zfs/tank", {"children": [device]})
     assert "1589 (was /dev/sdd1/old) is UNAVAIL" in ask(pools, details).text
+
+
+def test_an_online_pool_gets_no_verdict_beyond_what_it_reports(monkeypatch):
+    def use_spare(recorded):
+        spares = {"name": "spares", "children": [build_disk("HDD0003", "INUSE")]}
+        recorded["before"][f"{POOLS}/tank"]["data"]["children"].append(spares)
+
+    answer = replay_state(monkeypatch, "zfs/healthy", -1, use_spare, tool="list_infrastructure")
+    assert 'WARNING: ZFS pool "tank" on pve is ONLINE, but reports: spare ' in answer.text

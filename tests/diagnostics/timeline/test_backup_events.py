@@ -70,7 +70,7 @@ def test_a_run_of_few_machines_names_the_one_whose_thaw_failed(ask_in_the_mornin
     events = ask_in_the_morning(week, since="7d", **arguments).data["timeline"]
     (event,) = (event for event in events if "thaw" in event["text"])
     assert event["time"] == LAST_NIGHT
-    assert event["text"].endswith("; the file systems of VM 100 (db) failed to thaw.")
+    assert event["text"].endswith("; the thaw command failed for VM 100 (db).")
 
 
 def test_a_busy_timeline_keeps_a_failed_thaw(ask_in_the_morning):
@@ -98,7 +98,7 @@ def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(
     week = add_week_with_a_failed_thaw(0, PVE1_MACHINES)
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(8, 28)]
     text = ask_in_the_morning(week, *earlier, since=since, **arguments).text
-    assert re.search("on pve1; at least one thaw command failed|failed to thaw", text)
+    assert re.search("on pve1; at least one thaw command failed|thaw command failed for", text)
     assert ("a thaw may have failed in other runs too" in text) is has_note
 
 
@@ -153,7 +153,7 @@ def test_the_jobs_that_a_list_omits_give_no_note_on_thaws(ask_in_the_morning):
     manual = add_backup_task(start, 100, id="100", by="user", options="100 --storage nas")
     job = add_backup_task(LAST_NIGHT, *PVE1_MACHINES)
     answer = ask_in_the_morning(job, manual, fail_thaw(start), status="running")
-    assert "failed to thaw" in str(answer.data["timeline"])
+    assert "thaw command failed for" in str(answer.data["timeline"])
     assert "other runs too" not in str(answer.data["notes"])
 
 
@@ -163,7 +163,7 @@ def test_a_failed_run_also_names_a_failed_thaw(ask_in_the_morning):
         "done"
     ]
     assert "failed to back up VM 101 (files)" in line
-    assert line.endswith("; the file systems of VM 100 (db) failed to thaw.")
+    assert line.endswith("; the thaw command failed for VM 100 (db).")
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
