@@ -23,6 +23,7 @@ BLANK = "no partitions or file system found (confirm with lsblk -f), but a guest
 PATH_OF_SDB = "/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_HDD0003"
 UNKNOWN_POOL = "holds ZFS data, but its pool is unknown, and a guest may be using the disk"
 BOOT_DISK = "has a boot partition, and may hold the node's system"
+IF_NEW = "but the pool is resilvering, so if this disk is new, its data may be incomplete"
 RUNNING_RESILVER = "resilver in progress since Thu Dec 17 18:56:31 2026"
 
 
@@ -132,10 +133,15 @@ def test_no_member_looks_complete_until_zfs_marks_the_disk_that_it_resilvers(lis
         set_details("tank", scan=RUNNING_RESILVER),
     )
     assert uses["sda"] == uses["sdb"]
-    assert uses["sdb"].startswith(f"ONLINE {IN_MIRROR}, but its data may be incomplete")
-    assert "resilver" in uses["sdb"]
+    assert uses["sdb"] == f"ONLINE {IN_MIRROR}, {IF_NEW}"
     assert uses["sdg"] == f"FAULTED {IN_MIRROR}"
     assert "resilver" not in uses["sdd"] + uses["sde"]  # the cache, and a disk of another pool
+
+
+def test_the_only_copy_is_not_doubted_after_the_target_of_a_resilver_has_failed(list_uses):
+    failed_target = set_second_member(build_disk("HDD0003", "FAULTED"))
+    uses = list_uses(failed_target, set_details("tank", scan=RUNNING_RESILVER))
+    assert uses["sda"] == f"ONLINE {IN_MIRROR}, {IF_NEW}"
 
 
 def test_a_scrub_does_not_make_a_member_incomplete(list_uses):
@@ -198,6 +204,16 @@ def test_a_lost_member_is_not_traced_by_the_name_of_an_nvme_partition(list_uses)
 def test_a_member_that_was_missing_at_the_import_is_traced_by_its_id(list_uses, path, use):
     member = {"name": "15890748684265552875", "leaf": 1, "state": "UNAVAIL", "msg": f"was {path}"}
     assert list_uses(set_second_member(member))["sdg"] == use
+
+
+def test_a_lost_member_is_not_traced_to_the_other_disk_of_its_usb_enclosure(list_uses):
+    def build_bay(number, state):
+        name = f"/dev/disk/by-id/usb-Example_Enclosure_000000000000-0:{number}-part1"
+        return {"name": name, "leaf": 1, "state": state}
+
+    mirror = build_vdev("mirror-0", build_bay(0, "REMOVED"), build_bay(1, "ONLINE"))
+    survivor = change_disk("sda", serial="000000000000", wwn="unknown", by_id_link=None)
+    assert list_uses(set_layout("tank", mirror), survivor)["sda"] == f"ONLINE {IN_MIRROR}"
 
 
 def test_a_name_that_fits_several_disks_makes_none_a_member_or_blank(list_uses):

@@ -1,5 +1,6 @@
 """The members of a ZFS pool, their places in the pool, and the physical disks that they may be."""
 
+import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -17,6 +18,7 @@ from .zfs_redundancy import LOST_STATES
 # Such a group holds a disk and its successor, so it is no mirror.
 TEMPORARY_VDEV_PREFIXES = ("replacing-", "spare-")
 STABLE_PATH_PREFIX = "/dev/disk/by-id/"
+KERNEL_NAME = re.compile(r"/dev/(sd|vd|xvd|nvme)")
 
 
 class ZfsMember(NamedTuple):
@@ -46,13 +48,20 @@ def iter_zfs_members(pool: ZfsPool) -> Iterator[ZfsMember]:
 def find_possible_disks(member: ZfsMember, disks: list[DiskRow]) -> set[str]:
     """Return the result of `identify_disk` for each of a node's disks that a member may be."""
     path = _get_path(member.device)
-    # A lost member keeps a name such as /dev/sdb1, which the kernel can give to another disk.
-    if member.device.get("state") in LOST_STATES and not path.startswith(STABLE_PATH_PREFIX):
-        return set()
+    if member.device.get("state") in LOST_STATES:
+        if not path.startswith(STABLE_PATH_PREFIX):  # it may now be the name of another disk
+            return set()
+        # A USB enclosure can give all its disks one serial number. They have no `by_id_link`.
+        disks = [disk for disk in disks if disk.get("by_id_link")]
     # ZFS appends this to the path of a member whose replacement has the same path.
     if path.endswith("/old"):
         return set()
     return find_named_disks(path, disks)
+
+
+def has_reusable_name(device: DeviceTree) -> bool:
+    """Whether a lost member has a name such as /dev/sdb1, which the kernel can give to any disk."""
+    return device.get("state") in LOST_STATES and bool(KERNEL_NAME.match(_get_path(device)))
 
 
 def _get_path(device: DeviceTree) -> str:

@@ -5,8 +5,8 @@ of disks knows nothing of guests, and shows nothing for a disk that a guest uses
 guests' configurations are read, so the text never says that no guest uses a disk.
 
 A member of a ZFS pool is not traced by an alias, such as a path in /dev/disk/by-path or
-/dev/mapper, or by a name that fits several disks, as in some USB enclosures. Its disk then shows
-only what Proxmox found on it.
+/dev/mapper, or by a name that fits several disks, as in some USB enclosures. A lost member is
+traced only to a disk with a `by_id_link`. An untraced disk shows only what Proxmox found on it.
 """
 
 from ...cluster.disks.disks import (
@@ -167,7 +167,7 @@ def _describe_member(member: ZfsMember) -> str:
     text = f"{sanitize(state)} in {place}"
     holds_data = state not in LOST_STATES and member.role not in ROLES_WITHOUT_DATA
     if holds_data and _has_unmarked_resilver(member.pool):
-        text += ", but its data may be incomplete: ZFS has not named the resilvering disk yet"
+        text += ", but the pool is resilvering, so if this disk is new, its data may be incomplete"
     return text
 
 
@@ -184,7 +184,7 @@ def _describe_place(member: ZfsMember) -> str:
 
 
 def _has_unmarked_resilver(pool: ZfsPool) -> bool:
-    """Whether a resilver has written nothing yet, so that the new disk looks like any other."""
+    """Whether a resilver marks no disk: it has written nothing yet, or its target has failed."""
     return has_running_resilver(pool) and not has_resilvering_disk(pool.details)
 
 

@@ -16,6 +16,7 @@ from ...cluster.disks.disks import (
     fetch_zfs_pools,
     iter_zfs_devices,
 )
+from ...cluster.disks.zfs_members import has_reusable_name
 from ...cluster.disks.zfs_redundancy import (
     find_vdevs_without_redundancy,
     has_resilvering_disk,
@@ -54,6 +55,10 @@ WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")
 SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
+)
+REUSED_NAME_WARNING = (
+    "A name such as /dev/sda can change, and may now belong to a working disk, so identify a disk "
+    "by its serial number before you pull it."
 )
 # With a bad cable, the disk is healthy but the fault remains, and zpool clear erases the evidence.
 FIND_CAUSE_ADVICE = (
@@ -241,7 +246,9 @@ def _advise_on_pool(pool: ZfsPool, is_boot_pool: bool) -> str:
     other_disks = [disk for disk in disks if not _is_only_offline(disk)]
     has_unknown_cause = len(other_disks) > 1 or any(map(_shows_failure, other_disks))
     may_have_shared_cause = _may_have_shared_cause(pool)
+    devices = (device for _, device in iter_zfs_devices(pool.details))
     return join_present(
+        any(map(has_reusable_name, devices)) and REUSED_NAME_WARNING,
         _advise_on_offline_disks(offline_disks),
         _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
         may_have_shared_cause and SHARED_CAUSE_HINT,

@@ -81,6 +81,23 @@ def build_mirror(*members):
     return build_vdev("mirror-0", *disks)
 
 
+@pytest.mark.parametrize(
+    ("member", "is_reusable"),
+    [
+        ({"name": "15890748684265552875", "msg": "was /dev/sda1"}, True),
+        ({"name": "/dev/nvme0n1p3"}, True),
+        ({}, False),
+    ],
+    ids=["missing at the import", "lost later", "named by its ID"],
+)
+def test_a_lost_disk_is_not_identified_by_a_name_that_can_change(
+    describe_pools, member, is_reusable
+):
+    mirror = build_vdev("mirror-0", "ONLINE", build_disk("D1", "FAULTED") | member)
+    for problem in describe_pools(mirror, "unavailable"):
+        assert ("identify a disk by its serial number" in problem) is is_reusable
+
+
 def choose_status(pair):
     statuses = [MEMBERS[member][1] for member in pair]
     return next(status for status in ACTION_BY_STATUS if status in statuses)

@@ -353,7 +353,8 @@ def test_the_data_disks_of_a_pool_named_cache_have_no_role(list_problems):
     tree = {"children": [{"name": "cache", "state": "DEGRADED", "children": [disk]}]}
     pool = set_row(POOLS, "name", "cache", health="DEGRADED")
     (problem,) = list_problems("healthy", pool, set_response(f"{POOLS}/cache", tree))
-    assert "is DEGRADED: /dev/sdx1 is FAULTED. Even if SMART passes" in problem
+    assert "is DEGRADED: /dev/sdx1 is FAULTED. " in problem
+    assert "Even if SMART passes" in problem
 
 
 def test_the_overview_of_healthy_pools_does_not_request_the_storage_configuration(monkeypatch):
