@@ -1,4 +1,4 @@
-"""Finds the VMs that have no disks after a failed restore.
+"""Finds the VMs that have no disks, or incomplete ones, after a failed restore.
 
 A restore over a VM removes its disks first, and a failure does not bring them back. The failed
 restore of a container removes the container, or leaves it intact.
@@ -7,8 +7,7 @@ A VM is reported only as long as its configuration is bare. A pending change cou
 it applies, and a passed-through disk with `shared=1` does not count.
 
 The report ends when the node forgets the failed restore, and pauses during another restore. A
-failed live restore leaves incomplete disks instead, so it is reported only for a day, like any
-failed task.
+failed live restore leaves incomplete disks instead, and is reported until a later restore succeeds.
 """
 
 from collections.abc import Iterable
@@ -19,6 +18,8 @@ from ..history.runs import fetch_backups
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .config import DeviceKind, GuestConfig, fetch_machines_with_configs
+
+LIVE_RESTORE_ERROR = "live-restore failed"  # `pbs_live_restore` in QemuServer.pm
 
 
 def fetch_vms_left_without_disks(
@@ -50,6 +51,18 @@ def _is_bare(config: GuestConfig) -> bool:
     """
     has_device = any(device.kind in (DeviceKind.DISK, DeviceKind.PCI) for device in config.devices)
     return not (config.disks or has_device or config.ostype or config.interfaces)
+
+
+def find_failed_live_restore(history: TaskHistory, vm: Machine) -> Task | None:
+    """Return a VM's last failed live restore, unless a later restore has worked or is running."""
+    if vm.vm_id not in history.failed_ids:
+        return None
+    failures = [t for t in list_failed_restores(history, vm) if t.status == LIVE_RESTORE_ERROR]
+    has_retry = failures and any(
+        task.type == "qmrestore" and not task.failed and task.start_time > failures[-1].start_time
+        for task in get_lifetime(history, vm).tasks
+    )
+    return failures[-1] if failures and not has_retry else None
 
 
 def fetch_earlier_failure(history: TaskHistory, vm: Machine) -> Task | None:

@@ -1,8 +1,12 @@
-"""What a failed restore means for a VM that it has left without disks, and for its backups."""
+"""What a failed restore means for a VM that it has left without its data, and for its backups."""
 
 from ...cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
 from ...cluster.guests.config import VolumeKind, fetch_configs
-from ...cluster.guests.failed_restores import fetch_earlier_failure, fetch_vms_left_without_disks
+from ...cluster.guests.failed_restores import (
+    fetch_earlier_failure,
+    fetch_vms_left_without_disks,
+    find_failed_live_restore,
+)
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
 from ...text.formatting import inflect
@@ -17,10 +21,11 @@ RECOVERY_ADVICE = (
 
 
 def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
-    """Name those of the machines that have no disks, with the next step. Return "" for none."""
+    """Name the machines with no disks or incomplete ones, and the next step. Return "" for none."""
     vms = fetch_vms_left_without_disks(history, machines)
     if not vms:
-        return ""
+        names = join_machine_names(vm for vm in machines if find_failed_live_restore(history, vm))
+        return names and f"The disks of {names} may be incomplete. {RECOVERY_ADVICE}"
     sentences = [f"{join_machine_names(vms)} {inflect(vms, 'has', 'have')} no disks."]
     jobs = fetch_enabled_jobs(history.reader)
     if covered := [vm for vm in vms if any(job_includes_machine(job, vm) for job in jobs)]:

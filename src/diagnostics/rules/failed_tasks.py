@@ -8,7 +8,11 @@ from collections.abc import Iterator
 from itertools import groupby, takewhile
 
 from ...cluster.guests.agent import fetch_addresses, has_answered
-from ...cluster.guests.failed_restores import fetch_vms_left_without_disks, list_failed_restores
+from ...cluster.guests.failed_restores import (
+    fetch_vms_left_without_disks,
+    find_failed_live_restore,
+    list_failed_restores,
+)
 from ...cluster.guests.machines import build_live_status_endpoint
 from ...cluster.guests.starts import (
     StartEvidence,
@@ -56,7 +60,7 @@ MIN_PERSISTENT_FAILURES = 3  # of a migration, in a row; the next attempt will p
 def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
     """Report the tasks that failed in the last 24 hours, unless a retry has ended that.
 
-    A failed restore is reported for as long as its VM has no disks.
+    A failed restore is reported for as long as its VM has no disks, or incomplete ones.
     """
     reader = context.reader
     history = context.fetch_history()
@@ -77,6 +81,8 @@ def check_failed_tasks(context: RuleContext) -> Iterator[Finding]:
         if task.end_time > reader.now - DAY and _should_report_failure(history, task, machines)
         if task not in recurring
     ]
+    live_restores = (find_failed_live_restore(history, vm) for vm in context.fetch_machines())
+    failures += [task for task in live_restores if task and task not in failures]
     for vm in fetch_vms_left_without_disks(history, context.fetch_machines()):
         restores = list_failed_restores(history, vm)
         failures = [task for task in failures if task not in restores] + restores[-1:]

@@ -74,6 +74,26 @@ def test_the_warning_stays_if_somebody_starts_the_vm(ask, call):
     assert "VM 105 (noos) has no disks." in problem
 
 
+FAILED_LIVE_RESTORE = add_task_at(-30 * HOUR, "qmrestore", 105, status="live-restore failed")
+
+
+@pytest.mark.parametrize(
+    "since",
+    [[], [fail_restore(-26 * HOUR)], [set_machine("qemu/105", status="running")]],
+    ids=["nothing", "a failed retry", "a start"],
+)
+def test_a_failed_live_restore_stays_a_warning(ask, since):
+    (problem,) = ask(FAILED_LIVE_RESTORE, *since).data["attention"]
+    assert problem.startswith("WARNING: Restore of VM 105 (noos) failed")
+    assert "The disks of VM 105 (noos) may be incomplete. If backups from before" in problem
+
+
+@pytest.mark.parametrize("status", ["OK", None], ids=["succeeded", "running"])
+def test_a_later_restore_ends_the_warning_on_a_live_restore(ask, status):
+    retry = add_task_at(-HOUR, "qmrestore", 105, status=status)
+    assert "Restore of" not in ask(FAILED_LIVE_RESTORE, retry).text
+
+
 def test_the_configuration_of_a_vm_on_an_offline_node_is_no_gap(ask):
     offline = set_row("/nodes", "node", "pve1", status="offline")
     assert "configurations" not in ask(fail_restore(-2 * DAY), offline).text
