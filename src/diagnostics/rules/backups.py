@@ -156,7 +156,7 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
         has_hung = any(o.last.end_time > o.last.archive_time + HOUR for o in group)
         failed = f"failed {when}" if has_hung else "failed"
         return f"{names} {verb} backed up{target} {archived}, but a later step {failed}: {error}."
-    last_good = f"No good backup{target} is known."
+    last_good = f"No good backup{target} was found in the latest logs."
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"

@@ -69,7 +69,7 @@ def _explain_last_backups(
     oldest = min(outcome.last_good_time for outcome in group)
     newest = max(outcome.last_good_time for outcome in group)
     if not newest:
-        return f"{subject} no known backup on {storage}."
+        return f"{subject} no good backup on {storage} in the latest logs."
     other_runs = fetch_runs_of_other_jobs(history, job)
     is_complete = all(
         find_start_of_backup_record(history, logs, o.machine, o.last_good_time, other_runs) == 0

@@ -4,8 +4,9 @@ import re
 
 import pytest
 
+from tests.support.backup_nights import LAST_NIGHT
 from tests.support.overrides import set_machine
-from tests.support.periods import replay_everyday
+from tests.support.periods import list_section, replay_everyday
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import remove_tasks
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
@@ -148,3 +149,12 @@ def test_good_backups_over_a_day_apart_say_whose_are_the_oldest(ask, old_count, 
     )
     (warning,) = [line for line in answer.data["attention"] if "Backup of 12 machines" in line]
     assert warning.endswith(ending)
+
+
+def test_a_long_series_of_failures_does_not_deny_the_good_backups_before_it(ask_in_the_morning):
+    runs = [
+        add_backup_task(LAST_NIGHT - nights * DAY, 200, _200="got timeout" if nights < 31 else "")
+        for nights in range(35)
+    ]
+    (problem,) = list_section(ask_in_the_morning(*runs, name="200"), "Problems")
+    assert problem.endswith('No good backup to storage "nas" was found in the latest logs.')
