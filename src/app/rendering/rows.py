@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from ...cluster.tasks.task import ROOT_USER
 from ...diagnostics.explanations.load import format_node_cpu
-from ...diagnostics.explanations.storages import format_days_left, format_usage_trend
+from ...diagnostics.explanations.storages import format_forecast, format_usage_trend
 from ...diagnostics.usage.figures import (
     ON_NODE,
     format_running_share,
@@ -288,7 +288,7 @@ def format_storage(storage: Storage) -> str:
         storage.inactive_on and f"not active on {' and '.join(storage.inactive_on)}",
         used,
         free,
-        storage.full_in_days is not None and format_days_left(storage.full_in_days),
+        format_forecast(storage),
         format_usage_trend(storage),
     )
     content_types = ", ".join(name for name in storage.content if name != "none")

@@ -121,12 +121,6 @@ def _format_date(storage: Storage, growth: UsageGrowth) -> str:
     return f"{text}, or sooner during a backup" if days and growth.can_fill_during_backup else text
 
 
-def format_days_left(days: int) -> str:
-    """Format the time until a storage is full. Example: full in about 3 days at its recent rate."""
-    when = f"in about {pluralize(days, 'day')}" if days else "within a day"
-    return f"full {when} at its recent rate"
-
-
 def fetch_storage_problems(
     reader: ClusterReader, used: set[tuple[str, str]], endpoint: StorageEndpoint
 ) -> dict[tuple[str, str], str]:

@@ -4,6 +4,7 @@ Sizes are in GiB, and a function such as `used_at` maps an age in seconds to a s
 modelled, because no recording has a storage's maxima.
 """
 
+import re
 from functools import cache, partial
 
 import pytest
@@ -97,6 +98,16 @@ def test_a_storage_is_dated_by_its_peak(replay, step, case):
     row = find_storage(answer, "usb")
     assert (row["full_in_days"], row["usage_trend"]) == (days, "growing")
     assert not row.get("past_usage")
+
+
+def test_a_row_has_the_free_space_beside_the_peak(replay, step):
+    answer = replay(*fill(step, grow(796), back_up(190)))
+    assert re.search(
+        r"204\.0 GiB free, free space fell 42\.0 GiB in the last 21 days, and a recurring peak "
+        r"needs about 1[89]\d\.\d GiB extra; full in about \d days if that continues, or sooner "
+        "during a backup",
+        answer.text,
+    )
 
 
 def test_one_higher_peak_does_not_turn_a_notice_into_a_warning(replay, step):

@@ -45,6 +45,11 @@ def test_steady_growth_has_its_measurement_in_both_forms(replay, step):
     (problem,) = list_space_problems(answer)
     assert f"Its usage grew {growth['amount'] / GIB:.1f} GiB in the last " in problem
     assert "It will be full in about 4 days if that continues. When" in problem
+    assert re.search(
+        r"130\.0 GiB free, usage grew [\d.]+ GiB in the last [^;]+; full in about 4 days if that "
+        "continues; for ",
+        answer.text,
+    )
 
 
 def test_growth_that_has_paused_has_a_date_only_if_it_resumes(replay, step):

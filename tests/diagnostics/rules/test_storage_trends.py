@@ -1,5 +1,7 @@
 """Test that a weekly cycle gets no forecast, and what a storage without a forecast says instead."""
 
+import re
+
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -144,7 +146,7 @@ def test_a_backup_before_the_pruning_is_steady(list_storage):
 
 def test_a_share_whose_size_keeps_shrinking_has_a_date(list_storage):
     answer = list_storage(lambda _: 700, size_at=lambda age: 790 + 60 * ((age + 8 * HOUR) // DAY))
-    assert "90.0 GiB free, full in about 1 day" in find_row(answer)
+    assert re.search("90.0 GiB free, [^;]+; full in about 1 day", find_row(answer))
     assert find_storage(answer, "local-lvm")["usage_trend"] == "growing"
 
 
