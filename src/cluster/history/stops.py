@@ -27,6 +27,7 @@ from ..tasks.task_lists import (
     find_last_failed_start,
 )
 from ..tasks.task_types import Operation
+from ..tasks.vzdump_log import BackupLog
 from .boots import fetch_boots, fetch_next_boot, probe_booting
 from .initiators import (
     Initiator,
@@ -54,6 +55,7 @@ from .runs import (
     fetch_backups_during,
     fetch_runs,
     is_instant,
+    list_backup_jobs,
 )
 from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 
@@ -95,8 +97,8 @@ class Stop(NamedTuple):
         is_request_by_backup: `expired_request` was a step of a backup in stop mode.
         failed_start: A stopped machine's last start, if it failed and no run has followed.
         may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
-        time_range: Set if the machine may have run until its node's unclean boot. `time` is then
-            only that of its last RRD row.
+        time_range: Set if the machine may have run until its node's unclean boot, or if its QEMU
+            may have outlasted it. `time` is then only that of its last RRD row.
     """
 
     machine: Machine
@@ -166,6 +168,7 @@ def _fetch_ranges_from_day(history: TaskHistory, stops: Iterable[Stop]) -> dict[
         stop
         for stop in stops
         if stop.time_range and stop.time > history.reader.now - DAY
+        if stop.node_boot_time or stop.cause is not StopCause.NO_STOP_TASK  # not a backup's range
         if not probe_booting(history, stop.machine.node)
     ]
     from_day = _fetch_stops(history, [(stop.machine, stop.run) for stop in ranged], ["day"])
@@ -535,13 +538,41 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
             if task.type in STOP_AND_START_TASK_TYPES and task.failed:
                 return stop._replace(cause=StopCause.BY_TASK, task=task)
         backups = fetch_backups(history, lifetime, stop.run.node, *bounds)
-    for task, log in fetch_vzdump_logs(history.reader, backups).items():
+    logs = fetch_vzdump_logs(history.reader, backups)
+    for task, log in logs.items():
         if log.fetch_error:
             return stop
         if window.is_precise and log.may_have_stopped(stop.machine.vm_id, window.earliest):
             return stop._replace(cause=StopCause.BY_BACKUP, task=task)
     stop = stop._replace(cause=StopCause.NO_STOP_TASK)
-    return _add_expired_request(stop, window, list_failures_before(history, stop))
+    stop = _add_expired_request(stop, window, list_failures_before(history, stop))
+    if stop.expired_request or stop.time_range:
+        return stop
+    return stop._replace(time_range=_find_range_of_backup(history, stop, window, logs))
+
+
+def _find_range_of_backup(
+    history: TaskHistory, stop: Stop, window: StopWindow, logs: dict[Task, BackupLog]
+) -> Span | None:
+    """Return the range of a stop if a VM's metrics ended with its backup.
+
+    If a guest powers off during its backup, qmeventd keeps QEMU alive until the backup ends. The
+    window stays that of the metrics, so that an earlier failed shutdown does not excuse the stop.
+    """
+    if stop.machine.type != "qemu" or not stop.time:
+        return None
+    backups = list_backup_jobs(history, stop.run.node) + get_lifetime(history, stop.machine).backups
+    earliest, latest = window.earliest - RRD_TOLERANCE, window.latest + RRD_TOLERANCE
+    starts = []
+    for task in backups:
+        if task in logs:
+            result = logs[task].results.get(stop.machine.vm_id)
+            if result and earliest <= result.end_time <= latest:
+                starts.append(result.start_time or task.start_time)
+        elif not task.is_running and task.overlaps(window.earliest, window.latest):
+            starts.append(task.start_time)  # the VM's turn can have ended at any time in the task
+    start = max(min(starts, default=math.inf), stop.run.start)
+    return Span(start, window.latest) if start < earliest else None
 
 
 def _fetch_stop_by_backup_step(history: TaskHistory, stop: Stop, window: StopWindow) -> Stop | None:

@@ -21,7 +21,7 @@ def explain_memory_before_stops(history: TaskHistory, stops: list[Stop]) -> str:
     vm_stops = [
         (stop, _find_node(history, stop))
         for stop, window in _list_unexplained(stops)
-        if stop.machine.type == "qemu" and window.is_exact
+        if stop.machine.type == "qemu" and window.is_exact and not stop.time_range
     ]
     reader.prefetch(NODE_RRD_DAY, nodes={node for _, node in vm_stops})
     sentences = []
@@ -48,8 +48,9 @@ def explain_journal_search(history: TaskHistory, stops: list[Stop]) -> str:
     stop, window = max(unexplained, key=lambda pair: pair[0].time)
     reader = history.reader
     node = _find_node(history, stop)
-    since = _explain_journal_time(reader, node, window.earliest - JOURNAL_MARGIN)
-    until = _explain_journal_time(reader, node, window.latest + JOURNAL_MARGIN)
+    earliest, latest = stop.time_range or (window.earliest, window.latest)
+    since = _explain_journal_time(reader, node, earliest - JOURNAL_MARGIN)
+    until = _explain_journal_time(reader, node, latest + JOURNAL_MARGIN)
     process = f"the process of {stop.machine.short}" if len(stops) > 1 else "its process"
     return (
         f"To look for a kill or an exit of {process}, run on {node}: "
