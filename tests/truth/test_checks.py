@@ -175,7 +175,7 @@ TRUE_AND_FALSE_UNDER_HA = {
     "low count": [event(3, f"HA restarted {WEB} {count}") for count in ("3 times", "twice")],
     "lower bound": [event(3, f"HA restarted {WEB} at least {n} times") for n in (2, 4)],
     "count in a finding": [note(f"HA restarted {WEB} {n} times at 03:00.") for n in (3, 2)],
-    "good run": [event(hour, "A backup job ran without errors on pve1") for hour in (1, 2)],
+    "good run": [event(hour, "A backup job ended with OK on pve1") for hour in (1, 2)],
     "failed machines": [
         note(f"0 of 2 machines were backed up at 02:00; {count} failed.") for count in (2, 1)
     ],

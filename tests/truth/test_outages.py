@@ -41,8 +41,8 @@ ANY_CAUSE = "as after a crash, a power failure or a lost network"
 MEASUREMENT = f"About 16:30 {ENDED}, {ANY_CAUSE}."
 RANGE = "between 16:30 and 20:11 (6 h to 2 h ago)"
 OWN_STOP = f"{WEB} stopped without a Proxmox task, before or when node pve2 went down."
-CERTAIN = f"went down without a shutdown; {WEB} stopped then or just before."
-UNCLEAN = "without a prior shutdown, as after a crash, reset or power failure"
+CERTAIN = f"went down without a shutdown on record; {WEB} stopped then or just before."
+UNCLEAN = "without a prior shutdown on record, as after a crash, reset or power failure"
 
 
 def build_cluster(node="pve2", version=9, now=NOW, size=3, start=EARLIEST_NOW - 3 * DAY):
@@ -325,7 +325,10 @@ def test_without_a_last_row_the_node_went_down_after_its_last_task(ask):
     sim = build_cluster(now=at(58), start=at(0) - 9 * DAY)
     hang_card(sim, at(58) - 8 * DAY, at(56))
     run_task(sim, at(52))
-    assert "Between 04:00 and 08:00 pve2 went down without a shutdown." in ask(sim).data["done"]
+    assert (
+        "Between 04:00 and 08:00 pve2 went down without a shutdown on record."
+        in ask(sim).data["done"]
+    )
 
 
 @pytest.mark.parametrize(
@@ -389,7 +392,7 @@ def test_a_boot_that_leaves_no_row_does_not_repeat_the_measurement(ask):
     cut_power(sim, start=RESET - 30)
     assert [event for event in ask(sim).data["done"] if "booted" not in event] == [
         MEASUREMENT,
-        "Between 19:00 and 20:11 pve2 went down without a shutdown.",
+        "Between 19:00 and 20:11 pve2 went down without a shutdown on record.",
     ]
     assert_range(ask, sim, "between 16:30 and 18:00 (6 h to 4 h ago)")
 
@@ -412,8 +415,8 @@ def test_a_guest_that_was_started_after_the_last_row_has_its_own_event(ask, star
 @pytest.mark.parametrize(
     ("period", "boot"),
     [
-        (Span(at(16), at(17)), "; pve2 booted at 20:11 without a prior shutdown"),
-        (Span(at(18), at(19)), "; pve2 booted at 20:11 without a prior shutdown"),
+        (Span(at(16), at(17)), "; pve2 booted at 20:11 without a prior shutdown on record"),
+        (Span(at(18), at(19)), "; pve2 booted at 20:11 without a prior shutdown on record"),
         (Span(at(19), at(21)), ""),
     ],
 )
@@ -450,7 +453,7 @@ def test_a_node_that_is_still_cut_off_went_offline_and_its_guests_did_not_stop(a
     sim = build_cluster()
     cut_power(sim, end=FOREVER)  # the serving node has the same responses
     overview = ask(sim)
-    assert overview.data["done"] == ["About 16:30 pve2 went offline without a shutdown."]
+    assert overview.data["done"] == ["About 16:30 pve2 went offline without a shutdown on record."]
     assert "Contact with pve2 was lost at about 16:30" in overview.text
     (machine,) = ask(sim, "web-00").data["machines"]
     assert machine["status"] == "unknown"
@@ -466,7 +469,7 @@ def test_the_listed_task_of_an_offline_node_proves_later_contact(ask):
     (event,) = overview.data["done"]
     assert event == (
         "About 16:30 the metrics of pve2 ended, but the node still ran at 18:00 (it began a task), "
-        "and later went offline without a shutdown."
+        "and later went offline without a shutdown on record."
     )
     assert "CRITICAL: Node pve2 is offline. Affected machines" in overview.text
     assert "off_since" not in ask(sim, "web-00").data["machines"][0]
@@ -616,7 +619,7 @@ def test_start_at_boot_is_mentioned_only_if_a_boot_followed_the_stop(ask, reboot
     sim.schedule(LOSS, guest_actions.exit_without_task, guest)
     sim.schedule(reboot, node_actions.shut_down, sim.history.nodes["pve2"], 30)
     notice = find_notice(ask(sim))
-    assert "stopped at about 16:30 (6 h ago): no stop task in Proxmox, so the guest" in notice
+    assert "stopped at about 16:30 (6 h ago): no stop task was found, as after a" in notice
     assert ("Start at boot is off." in notice) is has_remark
 
 

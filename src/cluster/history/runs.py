@@ -32,6 +32,7 @@ from .migrations import find_start_on_target, has_failed_to_move
 
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
 MAX_RESTART_DELAY = 15  # the reboot task of a VM only shuts it down; a start task follows
+MAX_BACKUP_RESTART_DELAY = 2 * MINUTE  # stop mode takes seconds for a VM without disks to back up
 UPTIME_TOLERANCE = 2 * MINUTE  # between a task and the start that a machine's uptime shows
 
 
@@ -219,6 +220,7 @@ class _RunTracker:
         self._next_boot = math.inf  # of the current run's node
         self._last_end = lifetime.start  # of the latest run
         self._last_rollback = math.inf
+        self._backup_shutdown: Task | None = None  # the latest that a backup may have run
         self.runs: list[Run] = []
         self.current: Run | None = None
         self.idle_tasks: set[Task] = set()
@@ -255,12 +257,22 @@ class _RunTracker:
         if reboot := self._find_reboot_during(task):
             self._follow_start_during_reboot(task, reboot)
             return
+        # A backup that needs no QEMU starts the VM with a task. That shows that it had stopped.
+        shutdown = self._backup_shutdown
+        if shutdown and self._is_start_after(task, shutdown):
+            self._end_run(shutdown.start_time, Ending.BY_TASK, shutdown)
         is_unrequested = task.is_by_root and task not in self._lifetime.request_by_task
         # HA recovers a machine after two minutes, by when its node may have booted again.
         was_cut_off = self.current or (self.runs and self._was_cut_off_on_other_node(task))
         self._end_run(task.start_time, Ending.NO_TASK)
         lost_node = self.runs[-1].node if is_unrequested and was_cut_off else ""
         self._begin_run(Run(task.node, task.start_time, task, lost_node))
+
+    def _is_start_after(self, start: Task, shutdown: Task) -> bool:
+        """Whether root started a VM just after a shutdown within its current run."""
+        is_in_run = self.current is not None and self.current.start <= shutdown.start_time
+        is_soon = start.start_time <= shutdown.end_time + MAX_BACKUP_RESTART_DELAY
+        return is_in_run and is_soon and start.is_by_root
 
     def _find_reboot_during(self, start: Task) -> Task | None:
         """Return the reboot task that was running when a start began."""
@@ -284,7 +296,8 @@ class _RunTracker:
     def _follow_stop(self, task: Task) -> None:
         request = self._lifetime.request_by_task.get(task)
         if not request and fetch_backups_during(self._history, self._lifetime, task):
-            self._confirm_running(task)  # a backup starts the VM again, without a task
+            self._confirm_running(task)  # a backup starts the VM again, usually without a task
+            self._backup_shutdown = task
             return
         if self._is_duplicate(task):
             self.idle_tasks.add(task)

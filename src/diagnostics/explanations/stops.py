@@ -12,7 +12,9 @@ from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
 from .task_remarks import fetch_kill_line
 
-NO_STOP_TASK = "no stop task in Proxmox"
+NO_STOP_TASK = "no stop task was found"
+# A node that waits for quorum has no stopall task, even if it is shut down cleanly.
+UNCLEAN_BOOT = "without a prior shutdown on record, as after a crash, reset or power failure"
 STOP_CAUSE_TEXTS = {
     StopCause.BY_BACKUP: f"{NO_STOP_TASK}, but a stop mode backup ran at about that time",
     StopCause.LEFT_OFF_BY_BACKUP: (
@@ -98,7 +100,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"went off {describe_late_stop(stop, stop.expired_request)}"
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
-    return f"{NO_STOP_TASK}, so the guest shut itself down or its process exited"
+    return f"{NO_STOP_TASK}, as after a shutdown from inside or a crash"
 
 
 def _describe_stop_task(task: Task, user: str) -> str:

@@ -1,4 +1,4 @@
-"""Report the nodes that booted without a prior shutdown."""
+"""Report the nodes that booted without a prior shutdown on record."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -16,6 +16,7 @@ from ...text.formatting import (
 from ...text.times import DAY, WEEK
 from ...transport.endpoints import HA_STATUS
 from ...transport.reader import ClusterReader
+from ..explanations.stops import UNCLEAN_BOOT
 from .base import Finding, RuleContext, Severity, Topic, format_occasions
 
 MIN_RECURRING_CRASHES = 3
@@ -81,15 +82,14 @@ def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
 
 
 def _explain_crashes(history: TaskHistory, crashes_by_node: dict[str, list[Boot]]) -> str:
-    evidence = "without a prior shutdown, as after a crash, reset or power failure"
     occasions = {
         node: _explain_occasions(history, crashes) for node, crashes in crashes_by_node.items()
     }
     if len(occasions) == 1:
         ((node, when),) = occasions.items()
-        return f"Node {node} booted {when} {evidence}."
+        return f"Node {node} booted {when} {UNCLEAN_BOOT}."
     boot_times = join_truncated(f"{node} {when}" for node, when in occasions.items())
-    return f"{len(occasions)} nodes booted {evidence}: {boot_times}."
+    return f"{len(occasions)} nodes booted {UNCLEAN_BOOT}: {boot_times}."
 
 
 def _explain_occasions(history: TaskHistory, crashes: list[Boot]) -> str:

@@ -6,7 +6,7 @@ from itertools import pairwise
 from ...cluster.backups.replication import fetch_jobs, fetch_replica_nodes, parse_vm_id
 from ...cluster.history.ha import HaStart, fetch_ha_starts, fetch_starts_after_shutdowns
 from ...cluster.history.lifetimes import MAX_HA_DELAY, format_user, get_lifetime
-from ...cluster.history.runs import Ending, fetch_runs
+from ...cluster.history.runs import Ending, fetch_backups_during, fetch_runs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -36,7 +36,7 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
         if lost_node:
             names = join_or_count(starts_by_name)
             when = times.format_when(*(start.task.start_time for start in starts))
-            text = f"{actor} recovered {names} {when} after losing node {lost_node}."
+            text = f"{actor} recovered {names} {when} after {lost_node} went offline."
             machines = {start.machine.vm_id: start.machine for start in starts}.values()
             if replicated := [m for m in machines if fetch_replica_nodes(context.reader, m)]:
                 text += f" {_describe_lost_writes(replicated)}"
@@ -124,13 +124,14 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
 
 def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return a machine's resets and reboots, and the stops that a start followed at once."""
-    tasks = get_lifetime(history, machine).tasks
-    return [task for task in tasks if task.type == "qmreset" and task.succeeded] + [
+    lifetime = get_lifetime(history, machine)
+    return [task for task in lifetime.tasks if task.type == "qmreset" and task.succeeded] + [
         run.stop_task
         for run, following in pairwise(fetch_runs(history, machine))
         if run.ending is Ending.BY_TASK
         and run.stop_task
         and following.start - run.stop_task.end_time < MAX_RESTART_PAUSE
+        and not fetch_backups_during(history, lifetime, run.stop_task)
     ]
 
 

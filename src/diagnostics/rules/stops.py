@@ -92,8 +92,8 @@ def _describe_recurrence(series: list[Stop], times: TimeFormatter) -> str:
 
 
 def _count_stops(series: list[Stop]) -> str:
-    cause = "a shutdown from inside, or a crash"
-    return f"stopped without a Proxmox task ({cause}) {len(series)} times"
+    cause = "as after a shutdown from inside or a crash"
+    return f"stopped without a Proxmox task on record ({cause}) {len(series)} times"
 
 
 def _describe_old_stops(stops: list[Stop]) -> str:

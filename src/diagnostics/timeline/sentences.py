@@ -9,6 +9,7 @@ from ...cluster.tasks.task import ROOT_USER, Task
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
 from ...text.formatting import MAX_NAMES, inflect, join_truncated
 from ...text.sanitize import quote, sanitize
+from ..explanations.stops import UNCLEAN_BOOT
 from .backup_sentences import describe_backups
 from .entry import NODE_EVENT_TYPES, Entry, InferredEvent
 from .merging import EntryGroup
@@ -31,10 +32,10 @@ from .subtasks import (
 CLOCK = re.compile(r"\d\d:\d\d")
 SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RECOVERY: (
-        "HA recovered {machines}{count} on {node} after losing node {lost_node}"
+        "HA recovered {machines}{count} on {node} after {lost_node} went offline"
     ),
     InferredEvent.HA_RESTART: (
-        "HA restarted {machines}{count} after a stop that nobody had requested"
+        "HA restarted {machines}{count} after a stop without a Proxmox task"
     ),
     InferredEvent.STOP_BY_BACKUP: (
         "{machines} stopped without a Proxmox task{count}, at about the time of a stop mode backup"
@@ -49,7 +50,8 @@ SENTENCE_BY_EVENT_TYPE = {
         "{machines} stopped without a Proxmox task{count}, before or when node {node} went down"
     ),
     InferredEvent.STOP_WITHOUT_TASK: (
-        "{machines} stopped without a Proxmox task (a shutdown from inside, or a crash){count}"
+        "{machines} stopped without a Proxmox task on record{count}, as after a shutdown from "
+        "inside or a crash"
     ),
     InferredEvent.UNEXPLAINED_STOP: "{machines} stopped{count}; the cause is unknown",
     InferredEvent.LATE_STOP: "{machines} went off{count} {cause}",
@@ -224,7 +226,7 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
     first = group[0]
     action = "went down" if first.boot else "went offline"
-    text = f"{format_nodes(group)} {action} without a shutdown{format_repetitions(group)}"
+    text = f"{format_nodes(group)} {action} without a shutdown on record{format_repetitions(group)}"
     if first.boot and first.outlasts_period:
         text += f", and booted again {_format_later_moment(formatter, first, first.boot.time)}"
     subtasks = [subtask for entry in group for subtask in entry.subtasks]
@@ -247,7 +249,7 @@ def _describe_end_of_metrics(formatter: NameFormatter, group: EntryGroup) -> str
         text += ", as after a crash or power failure"
     if first.boot and first.outlasts_period:
         when = _format_later_moment(formatter, first, first.boot.time)
-        text += f"; {first.node} booted {when} without a prior shutdown"
+        text += f"; {first.node} booted {when} without a prior shutdown on record"
     return text
 
 
@@ -269,7 +271,7 @@ def _describe_sign_of_life(formatter: NameFormatter, loss: Entry, sign: SignOfLi
     verb = "began" if sign.time == sign.task.start_time else "finished"
     text = f", but the node still ran {when} (it {verb} a task)"
     if not loss.boot:  # the task of an offline node is known only if it still had its network
-        return f"{text}, and later went offline without a shutdown"
+        return f"{text}, and later went offline without a shutdown on record"
     return f"{text}, as after a lost network" if formatter.is_cluster else text
 
 
@@ -307,7 +309,7 @@ def _format_node_action(group: EntryGroup) -> str:
     if not boot:
         return "ran a bulk shutdown and later went offline, as when a node is shut down"
     if boot.is_crash:
-        return f"booted{count} without a prior shutdown, as after a crash, reset or power failure"
+        return f"booted{count} {UNCLEAN_BOOT}"
     if boot.may_hide_crash:
         return f"ran a bulk shutdown and later booted again{count}"
     return f"{'rebooted' if boot.shutdown else 'booted'}{count}"

@@ -127,7 +127,7 @@ def test_a_machine_that_exits_just_after_its_start_is_still_reported(monkeypatch
     recorded = healthy_recording(add_task_at(JUST_NOW - 10, "qmstart", 100), set_vm("stopped"))
     ChangingCluster(recorded).start(monkeypatch)
     (machine,) = new_client().get_all_machines(name="web").machines
-    assert machine.stopped_by.startswith("no stop task in Proxmox")
+    assert machine.stopped_by.startswith("no stop task was found")
 
 
 def test_tasks_read_again_for_another_machine_do_not_turn_a_start_into_a_crash(monkeypatch):

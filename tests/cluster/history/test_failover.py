@@ -86,7 +86,7 @@ def test_a_failed_backup_stays_a_problem_when_ha_moves_the_machine(replay_call, 
 
 
 def test_a_machine_that_ha_recovered_went_down_with_its_node(replay_call):
-    loss = "About 06:19 pve3 went down without a shutdown; VM 102 (files)"
+    loss = "About 06:19 pve3 went down without a shutdown on record; VM 102 (files)"
     overview = replay_call("node-back-after-power-loss", 0).text
     assert f"{loss}, VM 105 (build), VM 110 (wiki), CT 202 (grafana) stopped then" in overview
     assert f"{loss} stopped then" in replay_call("node-back-after-power-loss", 2).text

@@ -34,8 +34,8 @@ def test_a_crash_in_the_period_is_listed_although_the_machine_came_back_after_it
     )
     assert answer.data["done"] == [
         (
-            "About 04:00 VM 100 (web) stopped without a Proxmox task (a shutdown from inside, or a "
-            "crash)."
+            "About 04:00 VM 100 (web) stopped without a Proxmox task on record, as after a "
+            "shutdown from inside or a crash."
         )
     ]
 
@@ -45,7 +45,7 @@ def test_a_power_failure_in_the_period_is_listed_although_the_node_booted_after_
     assert answer.data["done"] == [
         (
             "About 04:00 the metrics of pve1 ended, as after a crash, a power failure or a lost "
-            "network; pve1 booted at 09:00 without a prior shutdown."
+            "network; pve1 booted at 09:00 without a prior shutdown on record."
         ),
         GAP_NOTE,
     ]
@@ -77,7 +77,7 @@ def test_a_bulk_start_by_a_user_is_not_a_boot(ask):
         name="broken",
     )
     (machine,) = answer.data["machines"]
-    assert machine["stopped_by"].endswith("the guest shut itself down or its process exited")
+    assert machine["stopped_by"].endswith("as after a shutdown from inside or a crash")
 
 
 def test_a_stop_before_a_migration_is_not_the_last_if_tasks_are_missing(ask):
@@ -114,6 +114,15 @@ def test_starts_from_before_ha_managed_a_machine_are_not_counted_as_restarts(ask
     (warning,) = ask(put_under_ha("qemu/300", "pve2"), *starts).data["attention"]
     assert "HA restarted" in warning
     assert "VM 300 (db) 4 times" in warning
+
+
+def test_a_restart_by_ha_claims_only_that_the_stop_had_no_task(ask):
+    starts = [
+        add_task_at(at, "qmstart", 300, ROOT, node="pve2", log=[STARTED_BY_HA_LINE])
+        for at in (-2 * DAY, -HOUR)
+    ]
+    done = ask(put_under_ha("qemu/300", "pve2"), *starts).data["done"]
+    assert "17:00 HA restarted VM 300 (db) after a stop without a Proxmox task." in done
 
 
 def test_a_node_that_lists_its_tasks_after_a_bulk_shutdown_did_not_go_offline(ask):
@@ -349,7 +358,10 @@ def test_a_crash_is_the_outage_with_its_machines_and_then_the_boot(ask):
             "About 04:00 the metrics of pve1 and of its guest VM 102 (broken) ended, as after a "
             "crash, a power failure or a lost network."
         ),
-        "09:00 pve1 booted without a prior shutdown, as after a crash, reset or power failure.",
+        (
+            "09:00 pve1 booted without a prior shutdown on record, as after a crash, reset or "
+            "power failure."
+        ),
         GAP_NOTE,
     ]
 
@@ -361,7 +373,10 @@ def test_many_machines_that_went_down_with_their_node_cost_no_rrd_requests(ask, 
         add_rrd_gap("pve1/qemu/100", NINE_AM - 60, NINE_AM + HOUR, {}),
         *add_crashes(NINE_AM),
     )
-    assert "without a shutdown; VM 100 (web) stopped then or just before" in ask(*overrides).text
+    assert (
+        "without a shutdown on record; VM 100 (web) stopped then or just before"
+        in ask(*overrides).text
+    )
     monkeypatch.setattr("src.cluster.history.stops.MAX_EARLIER_STOPS", 0)
     text = ask(*overrides).text
     assert "VM 100 (web) stopped" not in text

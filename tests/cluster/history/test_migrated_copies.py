@@ -47,7 +47,7 @@ def clone_to(vm_id):
 def test_no_answer_advises_unlocking_or_starting_a_copy(ask, call, lock, age):
     text = ask(*LONG_RUN, migrate(age), *lock, *set_metrics_until(-age, 8), **call).text
     assert STAY_OFF in text
-    assert not re.search("unlock|Start it|start_machine|shut itself down|or a crash", text)
+    assert not re.search("unlock|Start it|start_machine|shutdown from inside|or a crash", text)
     assert ("Nothing was sent" in text) is ("vm_id" in call)
 
 
@@ -147,5 +147,5 @@ def test_a_log_that_does_not_arrive_does_not_let_a_copy_start(ask, failure):
 
     state = *LONG_RUN, migrate(), lose_log
     assert ask(*state, **START_CALL).text.endswith("Nothing was sent. Try again in a minute.")
-    assert not re.search("Start it|itself", ask(*state, tool="list_machines", name="100").text)
+    assert not re.search("Start it|from inside", ask(*state, tool="list_machines", name="100").text)
     assert "Nothing was sent" not in ask(*state, clone_to(100), **START_CALL).text

@@ -72,7 +72,7 @@ def test_a_machine_without_a_stop_task_did_not_go_down_with_a_node_that_shut_dow
         tool="list_machines",
         name="broken",
     ).data["machines"]
-    assert machine["stopped_by"].startswith("no stop task in Proxmox; pve1 booted")
+    assert machine["stopped_by"].startswith("no stop task was found; pve1 booted")
 
 
 def test_a_start_that_is_still_running_is_not_called_done(ask):

@@ -47,8 +47,8 @@ def test_a_recovery_is_recognised_without_the_previous_start(replay, override, c
     answer = replay("off-6-min", override, **call)
     (problem,) = find_problems(answer, "recovered")
     assert problem.startswith("WARNING: HA recovered CT 120 (vaultwarden) at 10:22")
-    assert problem.endswith(f"after losing node pve3. {LOST_WRITES}")
-    assert "10:22 HA recovered CT 120 (vaultwarden) on pve1 after losing node pve3." in answer.text
+    assert problem.endswith(f"after pve3 went offline. {LOST_WRITES}")
+    assert "10:22 HA recovered CT 120 (vaultwarden) on pve1 after pve3 went offline." in answer.text
 
 
 @pytest.mark.parametrize("call", CALLS, ids=str)
@@ -94,7 +94,7 @@ STILL_A_RECOVERY = {
 def test_other_tasks_and_times_leave_it_a_recovery(replay, case):
     answer = replay("off-6-min", FORGET_GUEST, *STILL_A_RECOVERY[case])
     (problem,) = find_problems(answer, "recovered CT 120")
-    assert "after losing node pve3." in problem
+    assert "after pve3 went offline." in problem
 
 
 def start_as_user(recorded):

@@ -15,7 +15,7 @@ EVENT_BY_PROBLEM = {
     "HA restarted": "HA restarted",
     "HA recovered": "HA recovered",
     "went down with the node": "stopped then or just before",
-    "so the guest shut itself down": "stopped without a Proxmox task",
+    "as after a shutdown from inside": "stopped without a Proxmox task",
     "without a prior shutdown": "without a prior shutdown",
 }
 MACHINE, NODE = r"(?:VM|CT) \d+", r"pve\d"

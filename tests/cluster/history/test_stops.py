@@ -555,5 +555,5 @@ def test_text_and_structured_content_give_the_minute_of_an_unexpected_stop(
     for vm_id, actual_time in ((702, 1_798_034_127), (703, 1_798_034_210), (710, 1_798_034_226)):
         machine = machines[vm_id]
         assert abs(machine["off_since"] - actual_time) <= 30
-        assert machine["stopped_by"].startswith("no stop task in Proxmox")
+        assert machine["stopped_by"].startswith("no stop task was found")
         assert f"Stopped since {machine['off_since_time']}: no stop task" in result.text

@@ -14,7 +14,7 @@ from tests.support.tasks import DAY, HOUR
 LOSS = 600
 RETURN = 2400
 WITH_NODE = "went down with the node, or just before it; pve3 "
-BY_ITSELF = "no stop task in Proxmox, so the guest shut itself down or its process exited"
+BY_ITSELF = "no stop task was found, as after a shutdown from inside or a crash"
 ABORTED = "migration aborted"
 FAILED_STARTS = [
     add_task_at(at, "qmstart", 400, ROOT, node="pve2", status="QEMU exited with code 1")

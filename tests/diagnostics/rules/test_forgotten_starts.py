@@ -53,7 +53,7 @@ def test_a_stop_before_the_oldest_task_has_no_cause(ask, busy_node, age):
     rotation = forget_tasks_before(-HOUR, busy_node)
     (problem,) = list_problems_of_vm(ask(*FORGOTTEN_START, rotation, *set_metrics_until(-age, 8)))
     assert problem.startswith("WARNING: VM 100 (web) on pve1 stopped" if age < 7 * DAY else NOTICE)
-    assert not re.search("no stop task|itself", problem)
+    assert not re.search("no stop task|from inside", problem)
 
 
 def test_another_nodes_short_history_does_not_keep_the_stop_out_of_a_period(ask):

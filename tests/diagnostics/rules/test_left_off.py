@@ -351,8 +351,8 @@ def test_a_late_stop_is_listed_after_its_request(ask, action, age, version):
 @pytest.mark.parametrize(
     ("status", "delay", "cause"),
     [
-        (TIMEOUT, 5 * HOUR, "shut itself down"),
-        ("VM is locked (backup)", 75, "shut itself down"),
+        (TIMEOUT, 5 * HOUR, "shutdown from inside"),
+        ("VM is locked (backup)", 75, "shutdown from inside"),
         ("VM quit/powerdown failed", 75, "after a reboot by alice@pve had failed"),
     ],
 )

@@ -25,8 +25,9 @@ def test_recurring_stops_are_counted(ask, percent, severity):
     state = *restart_at(DAILY), set_response("/nodes/pve1/rrddata?timeframe=day", rows)
     (problem,) = ask(*state).data["attention"]
     assert problem.startswith(
-        f"{severity}: VM 100 (web) on pve1 has stopped without a Proxmox task (a shutdown from "
-        "inside, or a crash) 4 times since Mon 15:30, most recently at about 16:00 (3 h ago)."
+        f"{severity}: VM 100 (web) on pve1 has stopped without a Proxmox task on record (as after "
+        "a shutdown from inside or a crash) 4 times since Mon 15:30, most recently at about 16:00 "
+        "(3 h ago)."
     )
     assert problem.endswith('journalctl --since "2026-12-17 15:54" --until "2026-12-17 16:05"')
     assert problem in ask(*state, tool="list_machines", name="100").text
@@ -68,7 +69,7 @@ def test_a_machine_that_tasks_stop_costs_no_request(monkeypatch):
 
 def test_a_merged_event_gives_its_number(ask):
     text = ask(*restart_at([at - DAY for at in DAILY]), since="6d").text
-    assert "Proxmox task (a shutdown from inside, or a crash) 4 times, once a day." in text
+    assert "without a Proxmox task on record 4 times, once a day, as after" in text
 
 
 def test_starts_within_the_present_uptime_follow_no_stop(ask):

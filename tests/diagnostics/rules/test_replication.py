@@ -110,7 +110,10 @@ def test_a_recovery_from_a_replica_has_the_lost_writes_and_the_outage(monkeypatc
     assert loss in replay_everyday(monkeypatch, "failed-over-to-a-replica", 0).text
     text = replay_everyday(monkeypatch, "failed-over-to-a-replica", 1).text
     assert loss in text
-    assert "About 07:24 pve1 went offline without a shutdown; CT 200 (pihole) stopped" in text
+    assert (
+        "About 07:24 pve1 went offline without a shutdown on record; CT 200 (pihole) stopped"
+        in text
+    )
 
 
 def set_last_try(age, every=900, **fields):

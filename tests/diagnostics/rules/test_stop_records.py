@@ -1,10 +1,14 @@
 """Test that a stop gets no time, cause or actor beyond what the tasks and metrics show."""
 
+import re
+
 import pytest
 
-from tests.support.events import ROOT, START, add_task_at
+from tests.support.events import ALICE, ROOT, START, add_crashes, add_task_at
+from tests.support.overrides import set_machine
+from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, TIMEOUT, list_problems_of_vm, set_metrics_until
-from tests.support.tasks import HOUR, format_log_time
+from tests.support.tasks import DAY, HOUR, format_log_time
 
 LOOKUP = {"tool": "list_machines", "name": "100"}
 STOP_LINE = "INFO: stopping virtual guest"
@@ -75,3 +79,46 @@ def test_the_range_of_a_backup_lets_no_earlier_shutdown_excuse_the_stop(ask):
     shutdown = add_task_at(BACKUP_START - 600, "qmshutdown", 100, status=TIMEOUT, seconds=60)
     (problem,) = list_problems_of_vm(ask(*outlast_guest(), shutdown))
     assert problem.startswith("WARNING: VM 100 (web) on pve1 stopped between 03:00 and 06:12")
+
+
+def back_up_without_disks(at, restart_user=ROOT, restart_delay=12):
+    """In stop mode, Proxmox VE 8 starts such a VM again with a task."""
+    lines = build_section(100, at, at + 15, STOP_LINE, "INFO: backup contains no disks")
+    yield add_job(at, at + 15, *lines)
+    yield add_task_at(at + 1, "qmshutdown", 100, ROOT, seconds=9)
+    yield add_task_at(at + restart_delay, "qmstart", 100, restart_user)
+    yield set_machine("qemu/100", uptime=NOW - START - at - restart_delay)
+
+
+def repeat_backups(interval, count, **options):
+    times = [-number * interval - HOUR // 2 for number in reversed(range(count))]
+    runs = [override for at in times for override in back_up_without_disks(at, **options)]
+    return add_task_at(-20 * DAY, "qmstart", 100), *runs, *set_metrics_until(DAY, 8)
+
+
+@pytest.mark.parametrize(("interval", "count"), [(DAY, 6), (HOUR, 12)], ids=["nightly", "hourly"])
+def test_a_backup_that_restarts_a_vm_with_a_task_is_no_unexplained_stop(ask, interval, count):
+    answer = ask(*repeat_backups(interval, count), since="7d")
+    assert not re.search("without a Proxmox task|again and again", str(answer.data))
+
+
+@pytest.mark.parametrize("options", [{"restart_user": ALICE}, {"restart_delay": 1500}], ids=str)
+def test_another_start_after_a_backup_does_not_explain_the_stop(ask, options):
+    problems = list_problems_of_vm(ask(*repeat_backups(DAY, 6, **options)))
+    assert any("has stopped without a Proxmox task on record" in problem for problem in problems)
+
+
+def test_a_missing_stop_task_is_given_no_cause(ask):
+    answer = ask(*LONG_RUN, *set_metrics_until(-HOUR), **LOOKUP)
+    cause = "as after a shutdown from inside or a crash"
+    assert answer.data["machines"][0]["stopped_by"] == f"no stop task was found, {cause}"
+    assert f"VM 100 (web) stopped without a Proxmox task on record, {cause}." in answer.text
+
+
+def test_boots_without_a_bulk_shutdown_are_not_said_to_lack_a_shutdown(ask):
+    times = [-5 * HOUR, -4 * HOUR, -3 * HOUR]
+    interrupted = {"user": ROOT, "uptime": 20, "status": "received interrupt", "seconds": 3000}
+    startups = [add_task_at(at + 20, "startall", **interrupted) for at in times]
+    answer = ask(*add_crashes(-2 * HOUR), *startups)
+    assert "WARNING: Node pve1 booted 4 times" in answer.text
+    assert not re.search("without a (prior )?shutdown(?! on record)", answer.text)

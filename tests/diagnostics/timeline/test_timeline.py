@@ -52,8 +52,8 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
     )
     assert fetch_timeline(*overrides) == [
         (
-            "18:00 pve1 booted without a prior shutdown, as after a crash, reset or power failure; "
-            "VM 100 (web) was started."
+            "18:00 pve1 booted without a prior shutdown on record, as after a crash, reset or "
+            "power failure; VM 100 (web) was started."
         ),
         "18:03 pve1 rebooted; VM 100 (web) was stopped and started again.",
     ]
@@ -111,11 +111,11 @@ def test_an_ha_recovery_names_the_failed_node_and_the_new_node(call_on_healthy_c
         "user": None,
         "vm_ids": [400],
         "succeeded": True,
-        "text": "18:00 HA recovered VM 400 (app) on pve3 after losing node pve2.",
+        "text": "18:00 HA recovered VM 400 (app) on pve3 after pve2 went offline.",
     }
     assert event["text"] in result.data["done"]
     assert [line for line in result.data["attention"] if "VM 400" in line] == [
-        "WARNING: HA recovered VM 400 (app) at 18:00 (1 h ago) after losing node pve2."
+        "WARNING: HA recovered VM 400 (app) at 18:00 (1 h ago) after pve2 went offline."
     ]
 
 

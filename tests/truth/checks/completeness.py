@@ -77,7 +77,9 @@ def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
         failures = [event for event in case.events if event["succeeded"] is False]
         return any(find_event_span(event).touches(fact.span) for event in failures)
     if fact.verb is Verb.DOWN_WITH_NODE and case.selected:
-        crashes = [claim for claim in claims if claim.verbs != OUTAGES]  # not "after losing node"
+        crashes = [
+            claim for claim in claims if claim.verbs != OUTAGES
+        ]  # not "after pve1 went offline"
         if _is_listed(case, crashes, _find_power_loss(case, fact)):
             return True
     verbs = {fact.verb}

@@ -20,7 +20,7 @@ _BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 
 # What a clause says has happened: one of these verbs, to the nodes in the phrase or in the clause.
 NODE_PHRASES: dict[str, set[Verb]] = {
-    rf"losing node {_NODES}": _OUTAGE,
+    rf"after {_NODES} went offline": _OUTAGE,
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
     rf"the metrics of {_NODES}(?: ended)?": {Verb.METRICS_END},
     r"the node still ran .* \(it began a task\)": {Verb.TASK_START},
@@ -38,7 +38,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
-    rf"{_BACKUP_TASK} .*ran without errors{_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"{_BACKUP_TASK} .*ended (?:partly )?with (?:OK|warnings){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
     r"then the task failed": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
@@ -66,9 +66,9 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     },
     r"(?:but|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
     r"went off .*after a shutdown.*": {Verb.EXIT},
-    r"shut itself down or its process exited": {Verb.EXIT},
-    r"(?:stopped without a Proxmox task \(a )?shutdown from inside": {Verb.EXIT},
-    r"no stop task|stopped without a (?:Proxmox |stop )?task": _WITHOUT_TASK,
+    r"(?:no stop task|stopped without a Proxmox task).* a shutdown from inside": {Verb.EXIT},
+    r"no stop task was found": _WITHOUT_TASK,
+    r"stopped without a (?:Proxmox |stop )?task(?: on record)?": _WITHOUT_TASK,
     rf"\bcreated|{_TO}create|creation of": {Verb.CREATE},
     rf"destroyed (?=VM|CT|\d+ machines)|{_TO}destroy": {Verb.DESTROY},
     rf"\bstarted|{_TO}start|[Ss]tart of|last start(?= failed)": {Verb.START},
@@ -153,7 +153,7 @@ FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
-NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|No good backup.* is known")
+NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in the latest logs")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 KNOWN_OLDER_BACKUP = re.compile(r"A backup (?:under the ID )?of .* was made [^.]*")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
