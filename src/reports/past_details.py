@@ -68,7 +68,7 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
     is_booting = probe_booting(history, machine.node)
     cause = join_present(
         explain_stop(reader, stop, reads_log=selection.has_few_machines),
-        is_booting and f"{machine.node} is still starting its machines",
+        is_booting and f"{machine.node} has not finished the bulk start after its boot",
         separator="; ",
     )
     details.update(machine, stopped_by=cause or None)

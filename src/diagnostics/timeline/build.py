@@ -206,7 +206,7 @@ def _describe_unchecked_thaws(
     # The timeline of selected machines has no entry for a job whose log was not read.
     if scope.vm_ids is not None and scope.include_routine_backups:
         has_unread_log |= logs.has_unread_backup_jobs(scope.start)
-    note = "Some backup logs were not read, so a thaw may have failed in other runs too."
+    note = "Some backup logs were not read, so a thaw command may have failed in other runs too."
     return [note] if has_unread_log else []
 
 

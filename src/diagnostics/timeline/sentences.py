@@ -299,7 +299,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
             verb = inflect(entries, "was", "were")
             text += f"; {formatter.format_machines(entries)} {verb} {participle}"
     if group[0].boot and group[-1].is_running:
-        text += "; the node is still starting its machines"
+        text += "; a start or bulk start has not finished"
     return text
 
 

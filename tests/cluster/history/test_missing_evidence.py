@@ -83,7 +83,7 @@ def test_a_start_that_is_still_running_is_not_called_done(ask):
         add_task_at(20, "startall", user=ROOT, uptime=20, status=None),
         add_task_at(21, "qmstart", 101, ROOT, status=None),
     ).text
-    assert "VM 101 (ignorer) was stopped; the node is still starting its machines." in text
+    assert "VM 101 (ignorer) was stopped; a start or bulk start has not finished." in text
 
 
 def test_the_gap_of_the_serving_node_does_not_date_the_crash_of_another_node(ask):

@@ -99,7 +99,7 @@ def test_a_note_says_if_unread_logs_may_have_more_failed_thaws(
     earlier = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in range(8, 28)]
     text = ask_in_the_morning(week, *earlier, since=since, **arguments).text
     assert re.search("on pve1; at least one thaw command failed|thaw command failed for", text)
-    assert ("a thaw may have failed in other runs too" in text) is has_note
+    assert ("a thaw command may have failed in other runs too" in text) is has_note
 
 
 def test_the_unread_logs_of_another_node_give_no_note_on_thaws(ask_in_the_morning):
