@@ -4,8 +4,8 @@ Known limits:
 
 - A forgotten task excuses nothing, so a machine whose shutdown is forgotten is a problem. So is a
   new clone on a node that has forgotten tasks, except in its first hour if its log names its ID.
-- A guest counts as having obeyed a failed shutdown unless its RRD data rules that out. Old rows
-  are too coarse to rule out hours or, in Proxmox VE 8, days.
+- A guest counts as having obeyed a shutdown that timed out unless its RRD data rules that out. Old
+  rows are too coarse to rule out hours or, in Proxmox VE 8, days.
 - A successful shutdown is not compared with RRD data, which would cost requests on a healthy
   cluster. It therefore excuses a guest that was started outside Proxmox since, as by lxc-start.
 - A Stop that is sent to a dead VM counts as a request to stay off a day later.
@@ -25,6 +25,7 @@ from ..history.migrated_copies import probe_may_run_elsewhere
 from ..history.running_tasks import fetch_overdue_startall, probe_excused_by_task
 from ..history.stops import (
     MAX_LATE_SHUTDOWN,
+    POWERDOWN_FAILURE_STATUS,
     SHUTDOWN_TIMEOUT_STATUSES,
     Stop,
     StopCause,
@@ -38,6 +39,14 @@ from .machines import CREATION_LOCKS
 
 REQUESTS_TO_STAY_OFF = (Operation.SHUTDOWN, Operation.STOP, Operation.HA_STOP, Operation.HIBERNATE)
 CERTAIN_CAUSES = (StopCause.BY_TASK, StopCause.IN_BULK, StopCause.WITH_NODE)
+# A shutdown with one of these errors may have reached its guest. One that a lock refused has not.
+SENT_SHUTDOWN_STATUSES = (
+    *SHUTDOWN_TIMEOUT_STATUSES,
+    POWERDOWN_FAILURE_STATUS,
+    "received interrupt",  # somebody stopped the task
+    "unexpected status",  # the same for a container
+)
+RESTART_TYPES = ("qmreboot", "vzreboot", "qmreset")
 NEW_MACHINE_PERIOD = HOUR  # until then, Proxmox VE 8 may have no row in the day's RRD data
 MAX_REBOOT_PREPARATION = 6 * HOUR  # from shutting the guests down by hand until the node's reboot
 MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of a VM's reboot task until its start task is listed
@@ -92,10 +101,26 @@ def fetch_request_to_stay_off(history: TaskHistory, stop: Stop) -> Task | None:
     """Return the request that stopped a machine, or a failed one that it may have obeyed late."""
     if stop.cause in CERTAIN_CAUSES:
         return stop.task if stop.task and stop.task.operation in REQUESTS_TO_STAY_OFF else None
+    request = _fetch_failed_request(history, stop)
+    if not (request or stop.is_run_known):
+        request = _fetch_request_without_run(history, stop)
+    return None if request and _has_later_restart(history, stop.machine, request) else request
+
+
+def _fetch_failed_request(history: TaskHistory, stop: Stop) -> Task | None:
     for task in reversed(list_failures_before(history, stop)):
-        if task.operation is Operation.SHUTDOWN and _probe_requested(history, stop.machine, task):
+        was_sent = task.operation is Operation.SHUTDOWN and task.status in SENT_SHUTDOWN_STATUSES
+        if was_sent and _probe_requested(history, stop.machine, task):
             return task
-    return None if stop.is_run_known else _fetch_request_without_run(history, stop)
+    return None
+
+
+def _has_later_restart(history: TaskHistory, machine: Machine, request: Task) -> bool:
+    """Even a reboot or reset that failed shows that somebody wanted the machine to run."""
+    return any(
+        task.type in RESTART_TYPES and task.start_time > request.start_time
+        for task in get_lifetime(history, machine).tasks
+    )
 
 
 def _probe_requested(history: TaskHistory, machine: Machine, task: Task) -> bool:

@@ -162,3 +162,22 @@ def test_a_persons_shutdown_near_a_nodes_reboot_is_a_request(ask, user, delay):
     answer = ask(*state, tool="list_machines", name="100")
     assert not list_levels(answer)
     assert "shut down by" not in answer.data["machines"][0]["stopped_by"]
+
+
+@ROTATIONS
+@pytest.mark.parametrize(
+    ("status", "levels"), [(LOCKED, ["WARNING"]), (TIMEOUT, []), ("received interrupt", [])]
+)
+def test_only_a_shutdown_that_may_have_reached_the_guest_is_an_excuse(
+    ask, status, levels, rotation
+):
+    shutdown = fail_shutdown(-2 * DAY - HOUR // 2, status=status)
+    assert list_levels(ask(*go_off(-2 * DAY, 9), shutdown, *rotation)) == levels
+
+
+@ROTATIONS
+@pytest.mark.parametrize(("task_type", "status"), [("qmreset", "OK"), ("qmreboot", TIMEOUT)])
+def test_a_restart_ends_the_excuse_of_a_shutdown_that_timed_out(ask, task_type, status, rotation):
+    shutdown = fail_shutdown(-2 * DAY - 2400)
+    restart = add_task_at(-2 * DAY - 1200, task_type, 100, status=status)
+    assert list_levels(ask(*go_off(-2 * DAY, 9), shutdown, restart, *rotation)) == ["WARNING"]
