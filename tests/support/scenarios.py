@@ -112,7 +112,7 @@ def _build_healthy_json() -> str:
             for machine in before[f"/nodes/{node}/{kind}"]["data"]:
                 machines.append(machine["vmid"])
                 if machine["status"] == "stopped":
-                    add_shutdown_task(machine["vmid"], kind, node, NOW - 3 * DAY)(recorded)
+                    add_shutdown_task(machine["vmid"], kind, node, NOW - 3 * DAY - 9)(recorded)
         add_backup_task(NOW - 2 * HOUR, *machines, node=node)(recorded)
     _move_ha_disks_to_shared_storage(recorded)
     return json.dumps(recorded)

@@ -12,7 +12,7 @@ from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog
 from .boots import fetch_next_boot
 from .lifetimes import Lifetime, get_lifetime
-from .runs import Run, fetch_backups_during
+from .runs import Run, fetch_backups, fetch_backups_during
 
 
 class Initiator(Enum):
@@ -35,22 +35,25 @@ def fetch_initiator(history: TaskHistory, machine: Machine, task: Task) -> Initi
     lifetime = get_lifetime(history, machine)
     backups = fetch_backups_during(history, lifetime, task)
     logs = fetch_vzdump_logs(history.reader, backups).values()
-    if any(_is_backup_step(task, lifetime, log) for log in logs):
+    if any(_probe_backup_step(history, task, lifetime, log) for log in logs):
         return Initiator.BACKUP
     return Initiator.UNKNOWN if any(log.fetch_error for log in logs) else Initiator.USER
 
 
-def _is_backup_step(shutdown: Task, lifetime: Lifetime, log: BackupLog) -> bool:
+def _probe_backup_step(
+    history: TaskHistory, shutdown: Task, lifetime: Lifetime, log: BackupLog
+) -> bool:
     """Whether root's shutdown began within a section of the log that shut the machine down."""
     if lifetime.vm_id not in log.stopped_ids:
         return False
     section = log.results.get(lifetime.vm_id)
     if not section:  # it has not ended yet
         return True
+    work_start = _fetch_start_of_work(history, lifetime, log, shutdown)
     shutdowns = [
         task
         for task in lifetime.tasks
-        if task.type == shutdown.type and task.is_by_root and task.start_time >= log.task.start_time
+        if task.type == shutdown.type and task.is_by_root and task.start_time >= work_start
     ]
     steps = [
         task for task in shutdowns if section.start_time <= task.start_time <= section.end_time
@@ -58,6 +61,17 @@ def _is_backup_step(shutdown: Task, lifetime: Lifetime, log: BackupLog) -> bool:
     # A section without its step has wrong times, as after a long hook or a wait for the lock. The
     # job's first shutdown then counts as the step.
     return shutdown in (steps or shutdowns[:1])
+
+
+def _fetch_start_of_work(
+    history: TaskHistory, lifetime: Lifetime, log: BackupLog, step: Task
+) -> int:
+    """Return the earliest time at which a backup that may have run a `step` began its work."""
+    task = log.task
+    if not (log.has_waited and task.is_running):  # the end of a task dates its log's sections
+        return task.start_time
+    backups = fetch_backups(history, lifetime, task.node, task.start_time, step.start_time)
+    return max([task.start_time, *(b.end_time for b in backups if b.end_time <= step.start_time)])
 
 
 def fetch_shutdown_without_restart(history: TaskHistory, vm: Machine, run: Run) -> Task | None:

@@ -39,6 +39,7 @@ from .lifetimes import (
     LIVE_ARRIVAL_TYPES,
     MAX_HA_DELAY,
     MIGRATION_TYPES,
+    SHUTDOWN_TYPES,
     START_TYPES,
     STOP_TYPES,
     get_lifetime,
@@ -367,11 +368,20 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
         time = task.start_time
     if not task:
         return Stop(machine, run, StopCause.UNKNOWN)
+    off_time = _find_end_of_shutdown(history, machine, time)
     for job in history.list_jobs(run.node):
         if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
             boot_time = fetch_boot_time_after_step(history, task)
-            return Stop(machine, run, StopCause.IN_BULK, time, task, boot_time)
-    return Stop(machine, run, StopCause.BY_TASK, time, task)
+            return Stop(machine, run, StopCause.IN_BULK, off_time, task, boot_time)
+    return Stop(machine, run, StopCause.BY_TASK, off_time, task)
+
+
+def _find_end_of_shutdown(history: TaskHistory, machine: Machine, start_time: int) -> int:
+    """A guest runs until its shutdown task ends, which can take minutes."""
+    for task in reversed(get_lifetime(history, machine).tasks):
+        if task.type in SHUTDOWN_TYPES and task.start_time == start_time:
+            return task.end_time or start_time
+    return start_time
 
 
 def _fetch_final_shutdown(history: TaskHistory, machine: Machine, run: Run) -> Task | None:

@@ -1,5 +1,6 @@
 """Report machines that HA restarted or failed over, or that tasks keep restarting."""
 
+import math
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -95,8 +96,19 @@ def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
     is_on_record = latest.task.node in history.indexes and history.complete_since <= since
     times = history.reader.fetch_time_formatter()
     if (latest.is_certain and is_on_record and not has_failed_start) or len(starts) == 1:
-        return format_occasions(moments, times, history.complete_since)
+        is_minimum = _probe_first_start_may_be_restart(history, latest.machine)
+        return format_occasions(moments, times, math.inf if is_minimum else history.complete_since)
     return f"repeatedly {times.format_when(*moments)}"
+
+
+def _probe_first_start_may_be_restart(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a machine's first start on record was in the last day, and may have been HA's."""
+    lifetime = get_lifetime(history, machine)
+    start = fetch_runs(history, machine)[0].start_task
+    if not start or history.complete_since <= lifetime.start:
+        return False
+    is_unrequested = start.is_by_root and start not in lifetime.request_by_task
+    return is_unrequested and start.start_time > history.reader.now - DAY
 
 
 def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:

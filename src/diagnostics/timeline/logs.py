@@ -39,6 +39,7 @@ class LogReader:
         self._reader = scope.reader
         self._reserved: set[Task] = set()
         self._read_backups: set[Task] = set()
+        self._failed_backups: set[Task] = set()  # those that may concern the timeline
         # A tool call about a destroyed machine uses two LogReaders, for its name and its history.
         self._budget = MAX_LOG_REQUESTS if scope.selected_machines else MAX_LOG_REQUESTS // 2
 
@@ -83,6 +84,7 @@ class LogReader:
     def fetch_failed_backups(self, backups: list[Entry]) -> None:
         """Add the logs of the newest failed backups. Only a log names the machines that failed."""
         failed = {entry.task: entry for entry in backups if entry.task and entry.failed}
+        self._failed_backups.update(failed)
         for task, log in self.fetch_backup_logs(list(failed)[-MAX_FAILED_BACKUP_LOGS:]).items():
             self._add_backup_log(failed[task], log)
 
@@ -137,11 +139,14 @@ class LogReader:
         return {task: log for task, log in logs.items() if not log.fetch_error}
 
     def has_unread_backup_jobs(self, since: float) -> bool:
-        """Whether a successful job after `since` may have backed up a selected machine unseen."""
+        """Whether a job after `since` may have backed up a selected machine unseen.
+
+        A job that failed for one machine can have backed up the others.
+        """
         scope = self._scope
         created = min((lifetimes[0].start for lifetimes in scope.lifetimes.values()), default=0)
         return any(
-            job.succeeded
+            (job.succeeded or job in self._failed_backups)
             and job.overlaps(max(since, created), scope.end)
             and job not in self._read_backups
             for node in scope.nodes

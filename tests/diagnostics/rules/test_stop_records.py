@@ -122,3 +122,28 @@ def test_boots_without_a_bulk_shutdown_are_not_said_to_lack_a_shutdown(ask):
     answer = ask(*add_crashes(-2 * HOUR), *startups)
     assert "WARNING: Node pve1 booted 4 times" in answer.text
     assert not re.search("without a (prior )?shutdown(?! on record)", answer.text)
+
+
+def test_a_vm_is_off_since_the_end_of_its_shutdown(ask):
+    at = -13 * HOUR - 180
+    tasks = [
+        add_task_at(at, "stopall", user=ROOT, seconds=182),
+        add_task_at(at + 1, "qmshutdown", 100, ROOT, seconds=180),
+    ]
+    (machine,) = ask(*LONG_RUN, *tasks, **LOOKUP).data["machines"]
+    assert machine["off_since_time"].startswith("05:00")
+    assert machine["off_since"] == START + at + 181
+
+
+@pytest.mark.parametrize("call", [LOOKUP, {}], ids=["lookup", "overview"])
+def test_the_shutdown_by_a_job_that_has_waited_is_that_jobs_step(ask, call):
+    start, turn = -3 * HOUR, -HOUR
+    text = ask(
+        add_job(start, turn, *build_section(100, start, turn, STOP_LINE)),
+        add_task_at(start + 5, "qmshutdown", 100, ROOT),
+        add_job(start + 1, None, *LOCK_LINES, *build_section(100, turn, turn + 300, STOP_LINE)),
+        add_task_at(turn + 2, "qmshutdown", 100, ROOT),
+        **call,
+    ).text
+    assert "(stop mode); the task is still running" in text
+    assert "shut down VM 100" not in text

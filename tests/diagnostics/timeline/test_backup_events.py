@@ -13,7 +13,7 @@ from tests.support.backup_nights import (
     add_failed_backup,
     backup_log_path,
 )
-from tests.support.overrides import NODES
+from tests.support.overrides import NODES, set_response
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR, add_backup_task, add_task
@@ -164,6 +164,18 @@ def test_a_failed_run_also_names_a_failed_thaw(ask_in_the_morning):
     ]
     assert "failed to back up VM 101 (files)" in line
     assert line.endswith("; the thaw command failed for VM 100 (db).")
+
+
+@pytest.mark.parametrize(("is_lost", "count"), [(True, "repeatedly"), (False, "twice")])
+def test_the_unread_log_of_a_failed_run_makes_a_count_uncertain(ask_in_the_morning, is_lost, count):
+    failed_night = LAST_NIGHT - DAY
+    runs = [add_backup_task(LAST_NIGHT - nights * DAY, 100, 102) for nights in (0, 2)]
+    runs.append(add_backup_task(failed_night, *([101, 102] if is_lost else [101]), _101="no space"))
+    if is_lost:
+        runs.append(set_response(backup_log_path(failed_night), None, 500))
+    assert (
+        f"backed up VM 102 (lab) {count}" in ask_in_the_morning(*runs, name="102", since="3d").text
+    )
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
