@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from ..client import ProxmoxClient
 from ..diagnostics.explanations.quorum import FORCED_QUORUM_WARNING
-from ..diagnostics.rules.expiry import explain_token_expiry
+from ..diagnostics.rules.nodes.expiry import explain_token_expiry
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..text.formatting import join_truncated

@@ -23,7 +23,7 @@ from typing import NamedTuple
 from ..cluster.guests.agent import fetch_file_systems
 from ..cluster.guests.config import GuestConfig, fetch_configs, fetch_machines_with_configs
 from ..diagnostics.rules.base import Finding, Severity
-from ..diagnostics.rules.machines import (
+from ..diagnostics.rules.guests.machines import (
     FULL_FILE_SYSTEM_NOTES,
     check_file_systems,
     describe_full_file_system,

@@ -87,7 +87,7 @@ def test_a_rule_that_raises_fails_the_demo(monkeypatch, capfd, patience):
     build_entry = demo.build_client_config_entry
     script = (
         f"import sys; sys.path.insert(0, {str(ROOT)!r}); "
-        "from src.diagnostics.rules import machines; del machines.group_by; "
+        "from src.diagnostics.rules.guests import machines; del machines.group_by; "
         "from src.server import main; main()"
     )
     monkeypatch.setattr(

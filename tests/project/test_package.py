@@ -80,7 +80,7 @@ def read_version(checkout: Path) -> str:
 
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
     versions = [read_version(repository)]
-    for name in ("src/diagnostics/rules/ha.py", "requirements.txt", "src/constraints.txt"):
+    for name in ("src/diagnostics/rules/nodes/ha.py", "requirements.txt", "src/constraints.txt"):
         append_comment(repository / name)
         versions.append(read_version(repository))
     assert versions[0] == VERSION
@@ -133,7 +133,7 @@ def test_uvx_runs_the_newest_commit_with_the_tested_dependencies(
     command = read_uvx_command(repository, folder)
     assert "All checks passed." in check_output([*command, "--check"], text=True)
     assert len(exercise_server(command, tmp_path, {})) == 6
-    append_comment(repository / "src/diagnostics/rules/ha.py")
+    append_comment(repository / "src/diagnostics/rules/nodes/ha.py")
     commit_all(repository)
     newest = read_version(repository)
     assert check_output([*command, "--version"], text=True) == f"mcp-proxmox {newest}\n"

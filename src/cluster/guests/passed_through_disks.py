@@ -5,9 +5,9 @@ have the disk if the name fits other disks too, or if it fits none and is a `usb
 label or a local bus path under `/dev/disk/`. A `usb-` ID is never taken for an NVMe device. The
 bays of a USB enclosure can have one serial number: a guest with a path for every bay has them all.
 
-No guest "may have" a disk that is traced to another guest. `rules/disks` also drops that guess for
-a disk that the node has mounted whole, or uses for ZFS, an LVM storage, its boot volume group or
-Ceph.
+No guest "may have" a disk that is traced to another guest. `rules/disks/disks` also drops that
+guess for a disk that the node has mounted whole, or uses for ZFS, an LVM storage, its boot volume
+group or Ceph.
 
 A disk is not traced through a USB port, the option `args` or `shared=1`.
 """

@@ -1,1 +1,1 @@
-"""Health checks, one module per subject."""
+"""Health checks, one package per subject."""

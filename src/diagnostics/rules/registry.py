@@ -1,32 +1,12 @@
 """All health check rules. Each list selects from them by topic."""
 
-from . import (
-    backups,
-    ceph,
-    disks,
-    expiry,
-    failed_tasks,
-    ha,
-    ha_disks,
-    hanging_storages,
-    inactive_storages,
-    machines,
-    multipath,
-    networks,
-    nodes,
-    quorum,
-    replication,
-    restarts,
-    stops,
-    storages,
-    thin_pools,
-    unlisted_disks,
-    unmounted_disks,
-    updates,
-    waits,
-    zfs_pools,
-)
+from .backups import backups, replication
 from .base import Rule, Topic
+from .ceph import ceph
+from .disks import disks, multipath, unlisted_disks, zfs_pools
+from .guests import failed_tasks, machines, restarts, stops, waits
+from .nodes import expiry, ha, ha_disks, networks, nodes, quorum, updates
+from .storage import hanging_storages, inactive_storages, storages, thin_pools, unmounted_disks
 
 # Findings of the same severity appear in this order.
 ALL_RULES = (

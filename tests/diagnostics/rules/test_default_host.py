@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from src.diagnostics.rules.machines import check_file_systems
+from src.diagnostics.rules.guests.machines import check_file_systems
 from src.models import Machine
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import delay_response

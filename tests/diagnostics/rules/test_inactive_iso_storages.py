@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.diagnostics.rules.inactive_storages import STALE_MOUNT_HINT
+from src.diagnostics.rules.storage.inactive_storages import STALE_MOUNT_HINT
 from tests.support.faults import delay_response
 from tests.support.overrides import (
     ensure_response,
@@ -165,6 +165,8 @@ def test_an_unreadable_configuration_does_not_hide_another_vm(run):
 def test_the_sentence_adds_no_request(run, monkeypatch, faults):
     answer, replay = run(*faults)
     assert find_warning(answer) == (PLAIN_WARNING if faults else ISO_WARNING)
-    monkeypatch.setattr("src.diagnostics.rules.inactive_storages._explain_isos", lambda *_: "")
+    monkeypatch.setattr(
+        "src.diagnostics.rules.storage.inactive_storages._explain_isos", lambda *_: ""
+    )
     _, plain_replay = run(*faults)
     assert replay.source_by_path == plain_replay.source_by_path

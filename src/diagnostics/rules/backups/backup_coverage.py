@@ -1,0 +1,85 @@
+"""Report the machines that no enabled backup job covers.
+
+A job that is restricted to a node skips the guests on other nodes, even those that it lists by ID,
+and still ends with OK (`get_included_guests` in VZDump.pm).
+"""
+
+from collections.abc import Iterator, Sequence
+
+from ....cluster.backups.backups import (
+    BACKUP_JOBS,
+    BackupJob,
+    job_lists_machine,
+    probe_no_enabled_job,
+)
+from ....cluster.history.lifetimes import has_left_node_since
+from ....cluster.tasks.task_lists import TaskHistory
+from ....models import Machine
+from ....text.formatting import group_by, inflect, pluralize
+from ....text.names import format_names_or_ids, join_machine_names
+from ....text.sanitize import sanitize
+from ..base import Finding, Severity
+
+NO_JOB = "Proxmox has no enabled backup job. Backups by other software cannot be seen here."
+
+
+def check_backup_coverage(
+    history: TaskHistory, jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    if machines and probe_no_enabled_job(history.reader):
+        yield Finding(Severity.NOTICE, NO_JOB)
+    elif not history.reader.fetch_error(BACKUP_JOBS):
+        yield from _check_uncovered_machines(
+            history, [job for job in jobs if job.enabled], machines
+        )
+
+
+def _check_uncovered_machines(
+    history: TaskHistory, jobs: list[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
+    uncovered = [machine for machine in machines if machine.vm_id not in covered_ids]
+    groups = group_by(uncovered, lambda machine: _find_listing_jobs(jobs, machine))
+    for listing_jobs, group in groups.items():
+        if listing_jobs:
+            yield from _check_skipped_machines(history, listing_jobs, group)
+        else:
+            yield Finding(Severity.NOTICE, _describe_machines_without_job(group))
+
+
+def _find_listing_jobs(jobs: list[BackupJob], machine: Machine) -> tuple[BackupJob, ...]:
+    return tuple(job for job in jobs if job_lists_machine(job.row, machine))
+
+
+def _describe_machines_without_job(machines: list[Machine]) -> str:
+    count = pluralize(len(machines), "machine")
+    verb = inflect(machines, "is", "are")
+    return f"{count} {verb} not in any enabled backup job: {join_machine_names(machines)}."
+
+
+def _check_skipped_machines(
+    history: TaskHistory, jobs: Sequence[BackupJob], machines: list[Machine]
+) -> Iterator[Finding]:
+    """Report the machines that `jobs` list, but skip because of their node."""
+    groups = group_by(machines, lambda m: (_choose_severity(history, jobs, m), m.node))
+    for (severity, node), group in groups.items():
+        pronoun = inflect(group, "it", "them")
+        restrictions = " ".join(
+            f"Backup job {job.name} lists {pronoun}, but is restricted to node "
+            f"{sanitize(job.row['node'])}."
+            for job in jobs
+        )
+        text = (
+            f"No enabled backup job covers {format_names_or_ids(group)} on {node}. {restrictions} "
+            f"In Datacenter > Backup, add {pronoun} to a job that runs on {node}."
+        )
+        yield Finding(severity, text)
+
+
+def _choose_severity(history: TaskHistory, jobs: Sequence[BackupJob], machine: Machine) -> Severity:
+    """A machine that left a node after its jobs were last due may be back before the next run."""
+    for node, node_jobs in group_by(jobs, lambda job: job.row["node"]).items():
+        due_times = [job.last_due for job in node_jobs]
+        if all(due_times) and has_left_node_since(history, machine, node, max(due_times)):
+            return Severity.NOTICE
+    return Severity.WARNING

@@ -1,0 +1,247 @@
+"""Decide whether the last backup of each machine succeeded, failed or was missed.
+
+Backups are evaluated per storage, not per job. Any successful backup to a storage counts, whether
+it was scheduled or manual.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ....cluster.backups.backups import (
+    NO_BACKUP,
+    BackupJob,
+    DueBackups,
+    command_includes_machine,
+    find_last_good_backup,
+    get_backup_results,
+    job_matches_log,
+)
+from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
+from ....cluster.backups.search import find_start_of_backup_record
+from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ....cluster.tasks.task import Task
+from ....cluster.tasks.task_lists import TaskHistory
+from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
+from ....models import Machine
+from ....text.sanitize import quote
+from ....text.times import DAY, HOUR
+
+# A job's own task excuses the runs that it holds up, until it has outlasted both of these.
+OVERRUN_DURATION = 6 * HOUR
+OVERRUN_DUE_TIMES = 2
+RECENT_FAILURE_AGE = DAY  # a failed backup that no job will repeat is reported for this long
+
+
+class BackupOutcome(NamedTuple):
+    """The result of a machine's last backup to one storage."""
+
+    machine: Machine
+    storage: str  # empty if the task failed before it logged its storage
+    last: BackupResult  # for a missed backup, `end_time` is when it was due
+    last_good_time: int  # 0 if no good backup is known
+    was_missed: bool = False
+    is_up_to_date: bool = False  # the job's latest run is covered by a good backup
+
+    @property
+    def is_problem(self) -> bool:
+        return self.was_missed or bool(self.last.error)
+
+
+def fetch_backup_outcome(
+    history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
+) -> BackupOutcome | None:
+    """Return the outcome of a machine's last backup to the job's storage.
+
+    Returns None if the outcome is unknown, for example because a backup is still running or a
+    node's task list is unavailable.
+    """
+    results = get_backup_results(logs, machine.vm_id, job.storage)
+    last = results[0] if results else NO_BACKUP
+    last_good_time = find_last_good_backup(results).archive_time
+    is_up_to_date = last_good_time > job.last_due
+    run = _find_unfinished_run(history, job, machine, logs, last)
+    if run and run.error:
+        last = BackupResult(run.task.end_time, run.error)
+    elif last == NO_BACKUP or last.end_time < job.missed_before:
+        if run and run.task.is_running:
+            history.reader.gaps.add("backup results", "a backup is still running", machine.node)
+        if run or not _probe_last_run_on_record(history, job, machine, logs, last):
+            return None
+        if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
+            missed = BackupResult(job.last_due, "")
+            return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
+    has_hung = bool(last.error) and last.archive_time < job.missed_before
+    is_up_to_date |= last.is_good and not has_hung
+    return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
+
+
+def _probe_last_run_on_record(
+    history: TaskHistory,
+    job: BackupJob,
+    machine: Machine,
+    logs: list[BackupLog],
+    last: BackupResult,
+) -> bool:
+    """Whether `logs` would show a backup of the machine since the job was last due."""
+    other_runs = fetch_runs_of_other_jobs(history, job)
+    record_start = find_start_of_backup_record(history, logs, machine, last.end_time, other_runs)
+    if record_start is None:  # the failed request is a gap already
+        return False
+    if record_start > job.last_due:
+        subject = f"backups to storage {quote(job.storage)}"
+        reason = "the search of tasks and logs does not reach back far enough"
+        history.reader.gaps.add(subject, reason, machine.node)
+        return False
+    return True
+
+
+def _find_unfinished_run(
+    history: TaskHistory,
+    job: BackupJob,
+    machine: Machine,
+    logs: list[BackupLog],
+    last: BackupResult,
+) -> BackupLog | None:
+    """Return the log of the job's latest run if that run has not backed up the machine.
+
+    Only a run that failed or may still be running counts. The machine must have been on the run's
+    node at that time.
+    """
+    if last.end_time >= job.last_due:
+        return None
+    blocker = find_blocking_backup(history, machine.node, job.last_due)
+    if blocker and _has_run_too_long(history, blocker, job):
+        logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
+    for log in logs:
+        if _is_unfinished_run(log, job, machine) and was_on_node_at(
+            history, machine, log.task.node, log.task.start_time, last.end_time
+        ):
+            return log
+    for log in logs:
+        if _is_overrunning(history, log, job, machine) and not _was_behind(job, last, log):
+            return log
+    return None
+
+
+def _was_behind(job: BackupJob, last: BackupResult, log: BackupLog) -> bool:
+    """Whether a machine had already missed a run, and a day of backups, when a task began."""
+    start = log.task.start_time
+    due_count = sum(last.end_time < time <= start for time in job.due_times)
+    return 0 < last.end_time < start - DAY and due_count > 1
+
+
+def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machine: Machine) -> bool:
+    """Whether an earlier run of the job is still working. The run that is due then follows it."""
+    task = log.task
+    return (
+        task.is_running
+        and task.node == machine.node
+        and log.is_scheduled
+        and job_matches_log(job.row, log)
+        and not _has_run_too_long(history, task, job)
+    )
+
+
+def _has_run_too_long(history: TaskHistory, task: Task, job: BackupJob) -> bool:
+    due_count = sum(time > task.start_time for time in job.due_times)
+    is_long = history.reader.now - task.start_time > OVERRUN_DURATION
+    return (is_long and due_count >= OVERRUN_DUE_TIMES) or may_be_stuck(history, task)
+
+
+def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
+    """Return True if a log belongs to the job's latest run, and that run may not have succeeded.
+
+    The run may have failed, may still be running, or may have a log that could not be fetched.
+    """
+    return (
+        log.task.start_time >= job.last_due
+        and log.task.id in ("", str(machine.vm_id))
+        # Another job can be due at the same time, and write to the same storage.
+        and (not log.command or command_includes_machine(log, machine))
+        and bool(log.error or log.fetch_error or log.task.is_running)
+        # Until a task logs its storage, only its start time links it to a job.
+        and (log.storage == job.storage or (not log.storage and job.was_last_due_for(log.task)))
+    )
+
+
+def find_failed_outcomes(
+    machines: list[Machine], logs: list[BackupLog], since: float, with_unresolved: bool
+) -> Iterator[BackupOutcome]:
+    """Yield each machine's last backup to each storage, if that backup failed after `since`.
+
+    Manual backups are included. `with_unresolved` adds the older failures after which the machine
+    has had no good backup on any storage.
+    """
+    for machine in machines:
+        machine_logs = [log for log in logs if machine.vm_id in log.results]
+        last_good = find_last_good_backup(get_backup_results(machine_logs, machine.vm_id))
+        cutoff = min(since, last_good.end_time) if with_unresolved else since
+        for storage in sorted({log.storage for log in machine_logs}):
+            results = get_backup_results(machine_logs, machine.vm_id, storage)
+            # A backup that failed before it logged its storage is superseded by any later one.
+            is_current = storage or not machine_logs[0].storage
+            if is_current and results[0].error and results[0].end_time >= cutoff:
+                yield BackupOutcome(
+                    machine, storage, results[0], find_last_good_backup(results).archive_time
+                )
+
+
+def fetch_current_failures(
+    history: TaskHistory, machines: list[Machine], due: DueBackups, logs: list[BackupLog]
+) -> Iterator[tuple[BackupOutcome, BackupLog]]:
+    """Yield the failed last backups that are recent or that a job will repeat, with their logs.
+
+    Unlike in `fetch_backup_outcome`, a job's failure outlasts a run that was missed or is running.
+    """
+    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+        machine, last = outcome.machine, outcome.last
+        log = next(log for log in logs if log.results.get(machine.vm_id) is last)
+        is_current = last.end_time >= history.reader.now - RECENT_FAILURE_AGE
+        if (machine.vm_id, outcome.storage) in due:
+            job, _ = due[machine.vm_id, outcome.storage]
+            run = _find_unfinished_run(history, job, machine, logs, last)
+            if run and run.error:  # a later run has failed as a whole
+                continue
+            is_current |= last.end_time >= job.missed_before
+            # A manual backup may be a retry of the job's run, or much older than the job.
+            due_count = sum(time > last.end_time for time in job.due_times)
+            if (log.is_scheduled or due_count <= 1) and not is_current:
+                is_current = _probe_last_run_on_record(history, job, machine, logs, last)
+        if is_current:
+            yield outcome, log
+
+
+def find_failures_without_room(
+    machines: list[Machine], due: DueBackups, logs: list[BackupLog], now: float
+) -> Iterator[tuple[Machine, BackupLog]]:
+    """Yield the backups that did not fit, unless a good one to the same storage has followed.
+
+    A retry that is refused or stopped does not show that there is room. The machine's last attempt
+    must be recent, or one that a job will repeat.
+    """
+    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+        vm_id, storage = outcome.machine.vm_id, outcome.storage
+        if (vm_id, storage) in due or outcome.last.end_time >= now - RECENT_FAILURE_AGE:
+            for log in logs:
+                result = log.results.get(vm_id) if log.storage == storage else None
+                if result and result.is_good:
+                    break
+                if result and result.full_target_error and log.is_storage_certain:
+                    yield outcome.machine, log
+
+
+def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
+    """Yield the logs of backup tasks that failed entirely after the time `since`.
+
+    Such a failure is not specific to one machine. Examples are a failed hook script and an
+    unreachable storage.
+    """
+    # Only the last task for each node and storage is considered.
+    last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
+    last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
+    for log in last_by_storage.values():
+        # A job that failed before it logged its storage is superseded by any later job. A task
+        # for a single machine is left to `find_failed_outcomes`.
+        is_current = log.storage or log is last_jobs.get(log.task.node)
+        if log.error and is_current and log.task.end_time > since:
+            yield log

@@ -1,0 +1,270 @@
+"""Report failed, missed and successful backups."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from ....cluster.backups.backups import (
+    BACKUP_JOBS,
+    DueBackups,
+    fetch_backup_jobs,
+    find_due_backups,
+    find_last_good_backup,
+    get_backup_results,
+    probe_backup_covered,
+)
+from ....cluster.backups.runs import find_blocking_backup
+from ....cluster.backups.search import fetch_backup_logs
+from ....cluster.history.lifetimes import find_node_at
+from ....cluster.tasks.failure_reasons import normalize_error
+from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
+from ....cluster.tasks.vzdump_log import BackupLog
+from ....models import Machine
+from ....text.formatting import group_by, inflect, join_truncated, pluralize
+from ....text.names import format_names_or_count
+from ....text.sanitize import quote
+from ....text.times import DAY, HOUR, TimeFormatter
+from ....transport.endpoints import PERMISSIONS
+from ....transport.reader import ClusterReader
+from ...explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
+from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
+from .backup_jobs import check_backup_jobs
+from .backup_outcomes import (
+    RECENT_FAILURE_AGE,
+    BackupOutcome,
+    fetch_backup_outcome,
+    find_failed_outcomes,
+    find_failed_task_logs,
+)
+from .empty_backups import check_empty_backups
+from .failed_thaws import check_failed_thaws
+from .missed_runs import check_missed_runs
+from .missing_backups import check_missing_backups
+from .notifications import check_notifications
+from .running_backups import check_running_backups
+
+SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
+LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
+LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
+# A hibernated VM must keep this lock: a start resumes the VM and removes it. A running VM can have
+# it too, so it does not prove hibernation.
+HIBERNATION_ERROR = "VM is locked (suspended)"
+HIBERNATION_EXPLANATION = (
+    "Hibernation sets that lock, and Proxmox does not back up a hibernated VM until a start "
+    "resumes it."
+)
+QEMU_IO_ERROR = "job failed with err -5 "  # QEMU does not say whether it was reading or writing
+IO_ERROR_ADVICE = (
+    "The cause can be either the VM's own storage or the backup's target. See the node's kernel "
+    "log (journalctl -k)."
+)
+# In suspend mode, rsync copies a container to the temporary directory, and tar always opens it as
+# the container's root user. Without tmpdir, it is a .tmp folder on a POSIX storage, such as NFS
+# (VZDump.pm). A write that fails there is a fault of that storage, which tmpdir does not fix.
+TMPDIR_ERROR = re.compile(
+    r"""write failed on ["'][^"']*/vzdumptmp\d+_\d+/"""
+    r"|/(vzdumptmp\d+_\d+/?|vzdump-lxc-[\d_-]+\.tmp): Cannot open: Permission denied"
+)
+TMPDIR_EXPLANATION = (
+    "The error is about vzdump's temporary directory, which tmpdir in /etc/vzdump.conf sets."
+)
+
+
+def check_backups(context: RuleContext) -> Iterator[Finding]:
+    machines = [machine for machine in context.fetch_machines() if not machine.template]
+    jobs = fetch_backup_jobs(context.reader, machines)
+    due = find_due_backups(jobs)
+    history = context.fetch_history()
+    logs = fetch_backup_logs(history, context.fetch_machines(), due)
+    outcomes = [
+        outcome
+        for job, machine in due.values()
+        if (outcome := fetch_backup_outcome(history, job, machine, logs))
+    ]
+    yield from check_running_backups(context, logs)
+    yield from _check_last_backups(context, due, logs, outcomes)
+    yield from check_missing_backups(context, due, outcomes)
+    yield from check_empty_backups(context, logs)
+    yield from check_failed_thaws(context, logs)
+    if not due:
+        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
+    yield from check_backup_jobs(context, jobs, machines, outcomes)
+    if context.is_cluster_wide:
+        yield from check_notifications(logs)
+        yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
+
+
+def _check_last_backups(
+    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+) -> Iterator[Finding]:
+    """Report failed and missed backups, and the number of successful backups on each storage."""
+    times = context.reader.fetch_time_formatter()
+    problems = [outcome for outcome in outcomes if outcome.last.error]
+    since = times.now - RECENT_FAILURE_AGE
+    failures = find_failed_outcomes(
+        context.fetch_machines(), logs, since, with_unresolved=not context.is_cluster_wide
+    )
+    # A task that fails before it logs its storage is in both lists, once without the storage.
+    known = {(outcome.machine.vm_id, outcome.last.end_time) for outcome in problems}
+    problems += (
+        f for f in failures if f.storage or (f.machine.vm_id, f.last.end_time) not in known
+    )
+    for group in _group_by_cause(problems):
+        text = _describe_backup_problem(group, times) + _explain_lock_holder(context, group)
+        failure_times = [outcome.last.end_time for outcome in group]
+        yield Finding(Severity.WARNING, text, failure_times)
+    yield from check_missed_runs(context, due, logs, outcomes)
+    reported_errors = {outcome.last.error for outcome in problems}
+    failed_logs = [
+        log
+        for log in find_failed_task_logs(logs, since)
+        if log.error not in reported_errors and _probe_relevant(context, log)
+    ]
+    for log_group in group_by(failed_logs, lambda log: (log.storage, log.error)).values():
+        yield _build_failed_task_finding(log_group, times)
+    yield from _summarize_outcomes(context.reader, outcomes, due)
+
+
+def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
+    return context.is_cluster_wide or any(
+        probe_backup_covered(context.fetch_history(), log.task, log, machine)
+        for machine in context.fetch_machines()
+    )
+
+
+def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
+    """Group failed backups by storage and cause, so that each group is one finding."""
+    groups: dict[tuple[object, ...], dict[int, BackupOutcome]] = defaultdict(dict)
+    for outcome in problems:
+        vm_id = outcome.machine.vm_id
+        last = outcome.last
+        error = normalize_error(last.error, vm_id)
+        key = outcome.storage, error, last.is_good, outcome.last_good_time > 0
+        groups[key].setdefault(vm_id, outcome)
+    return [list(group.values()) for group in groups.values()]
+
+
+def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
+    first = group[0]
+    names = format_names_or_count(outcome.machine for outcome in group)
+    target = _format_target_storage(first.storage)
+    when = times.format_when(*(outcome.last.end_time for outcome in group))
+    error = quote(first.last.error)
+    if first.last.is_good:
+        verb = inflect(group, "was", "were")
+        archived = times.format_when(*(outcome.last.archive_time for outcome in group))
+        has_hung = any(o.last.end_time > o.last.archive_time + HOUR for o in group)
+        failed = f"failed {when}" if has_hung else "failed"
+        return f"{names} {verb} backed up{target} {archived}, but a later step {failed}: {error}."
+    last_good = f"No good backup{target} was found in the latest logs."
+    if first.last_good_time:
+        good_times = times.format_range(outcome.last_good_time for outcome in group)
+        last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
+    text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
+    if HIBERNATION_ERROR in first.last.error:
+        return f"{text} {HIBERNATION_EXPLANATION}"
+    if TMPDIR_ERROR.search(first.last.error):
+        return f"{text} {TMPDIR_EXPLANATION}"
+    return f"{text} {IO_ERROR_ADVICE}" if QEMU_IO_ERROR in first.last.error else text
+
+
+def _describe_oldest(group: list[BackupOutcome]) -> str:
+    """Say whose good backups are the oldest, with a leading space, if they span over a day."""
+    good_times = [outcome.last_good_time for outcome in group]
+    if max(good_times) - min(good_times) <= DAY:
+        return ""
+    end_of_run = min(good_times) + SAME_RUN_PERIOD
+    oldest = [outcome.machine for outcome in group if outcome.last_good_time < end_of_run]
+    verb = inflect(oldest, "is that", "are those")
+    return f" The oldest {verb} of {format_names_or_count(oldest)}."
+
+
+def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> str:
+    """Say that another backup made these fail, with a leading space. Name it if it still runs."""
+    if LOCK_ERROR not in group[0].last.error:
+        return ""
+    history = context.fetch_history()
+    for outcome in group:
+        time = outcome.last.end_time
+        node = find_node_at(history, outcome.machine, time) or outcome.machine.node
+        if blocker := find_blocking_backup(history, node, time):
+            return f" {LOCK_EXPLANATION} {explain_blocking_backup(history, blocker)}"
+    return f" {LOCK_EXPLANATION}"
+
+
+def _format_target_storage(storage: str) -> str:
+    return f" to storage {quote(storage)}" if storage else ""
+
+
+def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> Finding:
+    """Report backup tasks that failed as a whole, with the same storage and error."""
+    target = _format_target_storage(logs[0].storage)
+    nodes = join_truncated(sorted({log.task.node for log in logs}))
+    end_times = [log.task.end_time for log in logs]
+    when = times.format_when(*end_times)
+    text = f"A backup task{target} failed on {nodes} {when}: {quote(logs[0].error)}."
+    if LOCK_ERROR in logs[0].error:
+        text += f" {LOCK_EXPLANATION}"
+    return Finding(Severity.WARNING, text, end_times)
+
+
+def _summarize_outcomes(
+    reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
+) -> Iterator[Finding]:
+    """Report for each storage how many machines are backed up."""
+    outcomes_by_key = {(outcome.machine.vm_id, outcome.storage): outcome for outcome in outcomes}
+    good = (outcome for outcome in outcomes if outcome.is_up_to_date)
+    for storage, group in group_by(good, lambda outcome: outcome.storage).items():
+        states = Counter(
+            _describe_backup_state(outcomes_by_key.get(key), machine.node in reader.offline)
+            for key, (job, machine) in due.items()
+            if job.storage == storage
+        )
+        jobs = {job.id for job, _ in due.values() if job.storage == storage}
+        count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
+        count += f" in the backup {inflect(jobs, 'job', 'jobs')}"
+        verb = inflect(group, "was", "were")
+        when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
+        text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
+        others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
+        text += f"; {others}." if others else "."
+        yield Finding(Severity.OK, text)
+
+
+def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool) -> str:
+    """Say why a machine lacks a current backup, to follow a count. Returns "" if it has one."""
+    if not outcome:
+        return "on an offline node" if is_node_offline else "with no known result"
+    if outcome.is_up_to_date:
+        return ""
+    if outcome.is_problem:
+        return "missed" if outcome.was_missed else "failed"
+    return "not backed up yet"
+
+
+def _check_unscheduled_backups(
+    machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
+) -> Iterator[Finding]:
+    """Report how many machines have a backup from the last week, although no job covers them.
+
+    For example, a script may run vzdump directly.
+    """
+    end_times = []
+    without_backup = []
+    for machine in machines:
+        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).archive_time
+        if end_time and end_time > times.now - 7 * DAY:
+            end_times.append(end_time)
+        else:
+            without_backup.append(machine.short)
+    if end_times:
+        count = f"{len(end_times)} of {pluralize(len(machines), 'machine')}"
+        verb = inflect(end_times, "was", "were")
+        text = f"{count} {verb} backed up in the last week, {times.format_when(*end_times)}."
+        if without_backup:
+            text += f" No recent backup is known for {join_truncated(without_backup)}."
+        yield Finding(Severity.OK, text)
+
+
+BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, CLUSTER_TASKS, NODE_TASKS)
+RULES = (Rule("backups", Topic.MACHINE, check_backups, BACKUP_ENDPOINTS, Trait.DESCRIBES_BACKUPS),)

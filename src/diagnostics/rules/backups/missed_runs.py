@@ -1,0 +1,116 @@
+"""Report the machines that have had no backup since their job was last due.
+
+Proxmox does not say when a job was edited or enabled, so a changed job looks like a dead one. The
+finding is worded to be true for both.
+"""
+
+from collections.abc import Iterator
+
+from ....cluster.backups.backups import BackupJob, DueBackups
+from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
+from ....cluster.backups.search import find_start_of_backup_record
+from ....cluster.history.lifetimes import find_node_at
+from ....cluster.history.outages import probe_offline_at
+from ....cluster.tasks.task import Task
+from ....cluster.tasks.task_lists import TaskHistory
+from ....cluster.tasks.vzdump_log import BackupLog
+from ....text.formatting import group_by, inflect, join_present, join_truncated
+from ....text.names import format_names_or_count
+from ....text.sanitize import quote
+from ....text.times import DAY
+from ....transport.values import parse_bool
+from ...explanations.backup_jobs import (
+    INTERRUPTING_MODES,
+    explain_blocking_backup,
+)
+from ..base import Finding, RuleContext, Severity
+from .backup_outcomes import BackupOutcome
+
+RUN_NOW_STEP = 'select the job in Datacenter > Backup and click "Run now".'
+
+
+def check_missed_runs(
+    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+) -> Iterator[Finding]:
+    history = context.fetch_history()
+    times = context.reader.fetch_time_formatter()
+
+    def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, Task | None, bool]:
+        job, _ = due[outcome.machine.vm_id, outcome.storage]
+        blocker = find_blocking_backup(history, outcome.machine.node, job.last_due)
+        return job, blocker, outcome.last_good_time > 0
+
+    missed = (outcome for outcome in outcomes if outcome.was_missed)
+    for (job, blocker, _), group in group_by(missed, get_group_key).items():
+        if blocker:
+            next_step = explain_blocking_backup(history, blocker)
+        else:
+            next_step = join_present(
+                _advise_on_catching_up(context, job),
+                _explain_downtime(history, job, group),
+                separator=" ",
+            )
+        text = join_present(
+            _explain_last_backups(history, job, logs, group),
+            f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
+            "that run was missed unless the job has changed since.",
+            next_step,
+            separator=" ",
+        )
+        yield Finding(Severity.WARNING, text)
+
+
+def _explain_last_backups(
+    history: TaskHistory, job: BackupJob, logs: list[BackupLog], group: list[BackupOutcome]
+) -> str:
+    names = format_names_or_count(outcome.machine for outcome in group)
+    subject = f"{names} {inflect(group, 'has', 'have')}"
+    storage = f"storage {quote(job.storage)}"
+    oldest = min(outcome.last_good_time for outcome in group)
+    newest = max(outcome.last_good_time for outcome in group)
+    if not newest:
+        return f"{subject} no good backup on {storage} in the latest logs."
+    other_runs = fetch_runs_of_other_jobs(history, job)
+    is_complete = all(
+        find_start_of_backup_record(history, logs, o.machine, o.last_good_time, other_runs) == 0
+        for o in group
+    )
+    times = history.reader.fetch_time_formatter()
+    since = times.format_with_age(newest)
+    if oldest < newest - DAY:
+        since += f", and one of them since {times.format_with_age(oldest)}"
+    noun = "backup" if is_complete else "known backup"
+    return f"{subject} had no {noun} on {storage} since {since}."
+
+
+def _advise_on_catching_up(context: RuleContext, job: BackupJob) -> str:
+    """Say how to make up for the missed run.
+
+    Without quorum, no job begins, and "Run now" fails for each guest. Once quorum returns, a node
+    that has stayed up runs the job by itself, even without "Repeat missed" (`run_jobs` in Jobs.pm).
+    """
+    mode = job.row.get("mode")
+    mode_warning = ""
+    if mode in INTERRUPTING_MODES:
+        mode_warning = f"The job uses {mode} mode, so this interrupts its running machines."
+    if context.fetch_quorum() is False:
+        return join_present(
+            "Restore quorum first. The job may then start by itself.",
+            mode_warning,
+            f"If no backup starts within a few minutes, {RUN_NOW_STEP}",
+            separator=" ",
+        )
+    return join_present(f"To back up now, {RUN_NOW_STEP}", mode_warning, separator=" ")
+
+
+def _explain_downtime(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
+    if parse_bool(job.row.get("repeat-missed")):
+        return ""
+    nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
+    offline = sorted(n for n in nodes if n and probe_offline_at(history, n, job.last_due))
+    if not offline:
+        return ""
+    return (
+        f"{join_truncated(offline)} {inflect(offline, 'was', 'were')} offline at the due time. The "
+        'job option "Repeat missed" catches up after future downtime.'
+    )

@@ -1,0 +1,142 @@
+"""Report failing, overdue and disabled replication jobs, which leave a replica out of date."""
+
+from collections.abc import Iterator
+
+from ....cluster.backups.replication import (
+    fetch_enabled_jobs,
+    fetch_job_statuses,
+    has_retries_left,
+    is_overdue,
+    parse_last_sync,
+    parse_vm_id,
+)
+from ....cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
+from ....cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
+from ....cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
+from ....text.formatting import format_duration, group_by, inflect, join_present, join_truncated
+from ....text.names import format_names_or_ids
+from ....text.sanitize import quote, sanitize
+from ....text.times import DAY, HOUR
+from ....transport.reader import ClusterReader
+from ....transport.values import parse_int
+from ...explanations.replication import explain_last_sync
+from ..base import Finding, Rule, RuleContext, Severity, Topic
+
+MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
+NEXT_STEPS = {
+    JobState.FAILING: "See the node's Replication page.",
+    # A node runs one sync at a time, so a sync that hangs holds up its other jobs too.
+    JobState.OVERDUE: (
+        "Check on the node's Replication page whether a sync is still running, and read its log."
+    ),
+    JobState.DISABLED: "After any maintenance, enable replication in Datacenter > Replication.",
+}
+
+
+def check_replication(context: RuleContext) -> Iterator[Finding]:
+    """Report the stale replicas, grouped by cause. Nodes without a job are not queried."""
+    reader = context.reader
+    machines = context.fetch_machines()
+
+    def fetch_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
+        error = normalize_error(_fetch_error(reader, replica), replica.machine.vm_id)
+        return _choose_severity(replica, reader.now), replica.state, error
+
+    replicas = fetch_stale_replicas(reader, machines, context.fetch_all_machines())
+    for (severity, state, _), group in group_by(replicas, fetch_group_key).items():
+        text = join_present(
+            _explain_jobs(reader, state, group),
+            _describe_failover(group, reader.now),
+            _describe_failover_without_sync(group),
+            NEXT_STEPS[state],
+            separator=" ",
+        )
+        yield Finding(severity, text)
+    yield from _report_if_healthy(context, [job for _, job in fetch_job_statuses(reader, machines)])
+
+
+def _fetch_error(reader: ClusterReader, replica: StaleReplica) -> str:
+    if replica.state is not JobState.FAILING:
+        return ""
+    path = f"nodes/{replica.node}/replication/{replica.job.get('id')}"
+    return fetch_failure_reason(reader, path, replica.job["error"])
+
+
+def _choose_severity(replica: StaleReplica, now: float) -> Severity:
+    if has_retries_left(replica.job, now):  # a nightly job's data is a day old at each sync
+        return Severity.WARNING
+    is_old = replica.last_sync and replica.last_sync < now - DAY
+    if is_old and replica.is_used_by_ha and replica.state is not JobState.DISABLED:
+        return Severity.CRITICAL
+    return Severity.WARNING
+
+
+def _explain_jobs(reader: ClusterReader, state: JobState, group: list[StaleReplica]) -> str:
+    subject = inflect(group, "A replication job is", f"{len(group)} replication jobs are")
+    jobs = join_truncated((_explain_job(reader, replica) for replica in group), "; ")
+    if state is JobState.FAILING:
+        return f"{subject} failing: {quote(_fetch_error(reader, group[0]))}. Affected: {jobs}."
+    if state is JobState.OVERDUE:
+        return f"{subject} more than a day overdue: {jobs}."
+    return f"{subject} disabled: {jobs}."
+
+
+def _explain_job(reader: ClusterReader, replica: StaleReplica) -> str:
+    sync = explain_last_sync(reader, replica.last_sync)
+    return f"{replica.machine.short} from {replica.node} to {_format_target(replica)}, {sync}"
+
+
+def _describe_failover(replicas: list[StaleReplica], now: float) -> str:
+    starts = join_truncated(
+        f"{replica.machine.short} on {_format_target(replica)} with {_format_data(replica, now)}"
+        for replica in replicas
+        if replica.is_used_by_ha and replica.last_sync != 0
+    )
+    if not starts:
+        return ""
+    # The cause of a failing job, such as a missing storage, can prevent the start too.
+    return f"In a failover, HA would at best start {starts}. All later writes would be lost."
+
+
+def _describe_failover_without_sync(replicas: list[StaleReplica]) -> str:
+    targets = join_truncated(
+        f"{replica.machine.short} on {_format_target(replica)}"
+        for replica in replicas
+        if replica.is_used_by_ha and replica.last_sync == 0
+    )
+    return targets and f"In a failover, HA would find old data or none for {targets}."
+
+
+def _format_target(replica: StaleReplica) -> str:
+    return sanitize(replica.job.get("target"), 63)
+
+
+def _format_data(replica: StaleReplica, now: float) -> str:
+    if not replica.last_sync:
+        return "the data of its last sync"
+    return f"data that is {format_duration(max(0, int(now) - replica.last_sync))} old"
+
+
+def _report_if_healthy(context: RuleContext, statuses: list[ReplicationJob]) -> Iterator[Finding]:
+    """Yield an OK finding if all enabled replication jobs have synced and are on schedule.
+
+    The finding includes the sync times, because the job statuses may come from the cache.
+    """
+    times = context.reader.fetch_time_formatter()
+    enabled_jobs = fetch_enabled_jobs(context.reader)
+    sync_times = {
+        job.get("id"): parse_last_sync(job)
+        for job in statuses
+        if not (job.get("error") or is_overdue(job, times.now))
+        and (parse_int(job.get("next_sync")) or 0) > times.now - MAX_SYNC_DELAY
+    }
+    last_syncs = [sync_times.get(job.get("id"), 0) for job in enabled_jobs]
+    if last_syncs and all(last_syncs):
+        vm_ids = set(map(parse_vm_id, enabled_jobs))
+        names = format_names_or_ids([m for m in context.fetch_machines() if m.vm_id in vm_ids])
+        when = times.format_when(*last_syncs)
+        text = f"Replication covers only {names}, and synced successfully {when}."
+        yield Finding(Severity.OK, text)
+
+
+RULES = (Rule("replication", Topic.MACHINE, check_replication, (REPLICATION_JOBS,)),)

@@ -1,0 +1,1 @@
+"""Checks of physical disks, ZFS pools and SAN paths."""

@@ -1,0 +1,1 @@
+"""Checks of nodes, and of the cluster that they form."""

@@ -1,0 +1,1 @@
+"""Checks of storages and their space."""
