@@ -21,6 +21,7 @@ from ..storage.shared_space import (
     fetch_sharers,
     fetch_storages_in_same_space,
     is_same_file_system,
+    list_neighbours,
     list_possible_sharers,
 )
 from .backup_peaks import (
@@ -99,9 +100,10 @@ def fetch_forecasts(
         for outlook, week in zip(from_week, weeks, strict=True)
     ]
     with_shown_dates = [o if has_shown_date(o) else o._replace(growth=None) for o in with_month]
+    neighbours = list_neighbours(with_shown_dates, lambda outlook: outlook.storage)
     forecasts = [
-        _fetch_forecast(reader, outlook, week, with_shown_dates)
-        for outlook, week in zip(with_shown_dates, weeks, strict=True)
+        _fetch_forecast(reader, outlook, week, nearby)
+        for outlook, week, nearby in zip(with_shown_dates, weeks, neighbours, strict=True)
     ]
     for peak in fetch_peaks(reader, candidates):
         space = fetch_storages_in_same_space(reader, peak.storage, storages)
@@ -187,13 +189,16 @@ def _fetch_relevant_sharers(
 ) -> list[Outlook]:
     """Return the outlooks of a storage's sharers, without a request if they can change nothing."""
     storages = [other.storage for other in outlooks]
-    candidates = list_possible_sharers(outlook.storage, storages)
-    others = [other for other in outlooks if other.storage in candidates]
+    others = _select_outlooks(outlooks, list_possible_sharers(outlook.storage, storages))
     has_date = any(member.growth for member in [outlook, *others])
     if not has_date or all(_is_duplicate(outlook, other) for other in others):
         return []
-    sharers = fetch_sharers(reader, outlook.storage, storages)
-    return [other for other in others if other.storage in sharers]
+    return _select_outlooks(others, fetch_sharers(reader, outlook.storage, storages))
+
+
+def _select_outlooks(outlooks: list[Outlook], storages: list[Storage]) -> list[Outlook]:
+    ids = set(map(id, storages))  # comparing the storages field by field is slow
+    return [outlook for outlook in outlooks if id(outlook.storage) in ids]
 
 
 def _is_duplicate(first: Outlook, second: Outlook) -> bool:

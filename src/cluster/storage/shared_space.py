@@ -9,19 +9,22 @@ Proxmox does not say which ZFS pool a directory is on. For space, these are trie
    unless they have more free space.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+from typing import TypeVar
 
 from ...models import Storage
 from ...text.formatting import group_by
 from ...transport.endpoints import ResourceRow
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import DEFAULT_STORAGE, STORAGE_CONFIGS, parse_pool
+from ...transport.storage_config import DEFAULT_STORAGE, STORAGE_CONFIGS, StorageConfig, parse_pool
 from ...transport.values import parse_int
 from ..ceph.ceph import CEPH_POOLS, fetch_ceph_host
 from ..ceph.storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from ..disks.disks import ZFS_POOLS, ZfsPoolUsage
 from ..parsing import parse_node
+
+T = TypeVar("T")
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
 # a node's root disk.
@@ -136,10 +139,23 @@ def fetch_storages_with_shared_free_space(
 ) -> list[Storage]:
     """Return the storages with the field `shares_free_space_with` filled in."""
     result = []
-    for storage in storages:
-        names = tuple(sharer.storage for sharer in fetch_sharers(reader, storage, storages))
+    for storage, neighbours in zip(storages, list_neighbours(storages, lambda s: s), strict=True):
+        names = tuple(sharer.storage for sharer in fetch_sharers(reader, storage, neighbours))
         result.append(replace(storage, shares_free_space_with=names))
     return result
+
+
+def list_neighbours(items: list[T], get_storage: Callable[[T], Storage]) -> list[list[T]]:
+    """Return for each item those whose storages are in a place where they could share its space.
+
+    Only Ceph and a Backup Server are shared between storages with different nodes. Comparing each
+    other storage only within its nodes keeps the cost in proportion to the cluster.
+    """
+    by_nodes = group_by(items, lambda item: tuple(get_storage(item).nodes))
+    return [
+        items if storage.type in (*CEPH_TYPES, "pbs") else by_nodes[tuple(storage.nodes)]
+        for storage in map(get_storage, items)
+    ]
 
 
 def list_possible_sharers(storage: Storage, storages: list[Storage]) -> list[Storage]:
@@ -172,8 +188,9 @@ def fetch_sharers(
     others = [s for s in storages if s.storage != storage.storage and s.type in types]
     if not (storage.type in types and storage.total and others):
         return []
-    space = _fetch_space(reader, storage)
-    return [other for other in others if space and _fetch_space(reader, other) == space]
+    configs = _fetch_configs(reader)
+    space = _fetch_space(reader, storage, configs)
+    return [other for other in others if space and _fetch_space(reader, other, configs) == space]
 
 
 def fetch_storages_in_same_space(
@@ -182,15 +199,17 @@ def fetch_storages_in_same_space(
     """Return the `storages` on a storage's file system, including itself, and its sharers."""
     if not storage.total:  # without figures, all storages look like one file system
         return [storage]
-    sharers = fetch_sharers(reader, storage, storages)
-    return [other for other in storages if other in sharers or is_same_file_system(other, storage)]
+    sharers = set(map(id, fetch_sharers(reader, storage, storages)))
+    return [s for s in storages if id(s) in sharers or is_same_file_system(s, storage)]
 
 
-def _fetch_space(reader: ClusterReader, storage: Storage) -> set[object]:
+def _fetch_space(
+    reader: ClusterReader, storage: Storage, configs: dict[str, StorageConfig]
+) -> set[object]:
     """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
-    for config in reader.fetch_list(STORAGE_CONFIGS):
-        if config["storage"] == storage.storage and "datastore" in config:
-            return {(config["server"], config["datastore"])}
+    config = configs.get(storage.storage, {})
+    if "datastore" in config:
+        return {(config["server"], config["datastore"])}
     pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
     if not (pools and (host := fetch_ceph_host(reader))):
         return set()
@@ -210,14 +229,29 @@ def _fetch_zfs_sharers(
     ]
     if not (others and (pool := fetch_zfs_pool_name(reader, storage, storages))):
         return []
-    return [other for other in others if fetch_zfs_pool_name(reader, other, storages) == pool]
+    return _fetch_storages_on_pool(reader, pool, others, storages)
 
 
 def fetch_pool_members(
     reader: ClusterReader, pool: ZfsPoolUsage, storages: list[Storage]
 ) -> list[Storage]:
     local = [storage for storage in storages if storage.nodes == [pool.node]]
-    return [s for s in local if fetch_zfs_pool_name(reader, s, local) == pool.name]
+    return _fetch_storages_on_pool(reader, pool.name, local, local)
+
+
+def _fetch_storages_on_pool(
+    reader: ClusterReader, pool: str, candidates: list[Storage], storages: list[Storage]
+) -> list[Storage]:
+    configs = _fetch_configs(reader) if any(map(_may_be_on_zfs, candidates)) else {}
+    return [s for s in candidates if _fetch_pool_name(reader, s, storages, configs) == pool]
+
+
+def _may_be_on_zfs(storage: Storage) -> bool:
+    return not storage.shared and storage.type in ZFS_STORAGE_TYPES
+
+
+def _fetch_configs(reader: ClusterReader) -> dict[str, StorageConfig]:
+    return {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
 
 
 def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
@@ -226,9 +260,18 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     A directory is traced by its path, or to the pool where the installer puts it. Otherwise it is
     on the only pool whose `storages` have the same amount of free space.
     """
-    if storage.shared or storage.type not in ZFS_STORAGE_TYPES:
+    configs = _fetch_configs(reader) if _may_be_on_zfs(storage) else {}
+    return _fetch_pool_name(reader, storage, storages, configs)
+
+
+def _fetch_pool_name(
+    reader: ClusterReader,
+    storage: Storage,
+    storages: list[Storage],
+    configs: dict[str, StorageConfig],
+) -> str:
+    if not _may_be_on_zfs(storage):
         return ""
-    configs = {row["storage"]: row for row in reader.fetch_list(STORAGE_CONFIGS)}
     config = configs.get(storage.storage, {})
     name = parse_pool(config)
     if storage.type == "zfspool":
@@ -240,7 +283,7 @@ def fetch_zfs_pool_name(reader: ClusterReader, storage: Storage, storages: list[
     if is_from_installer and _probe_on_root_pool(reader, storage, datasets):
         return ROOT_POOL
     pools = {
-        fetch_zfs_pool_name(reader, dataset, [])
+        _fetch_pool_name(reader, dataset, [], configs)
         for dataset in datasets
         if _has_same_free_space(storage, dataset)
     }
