@@ -631,3 +631,28 @@ def test_start_at_boot_is_not_mentioned_for_a_guest_that_ha_manages(ask):
     for answer in ask(sim), ask(sim, "web-00"):
         assert "Node pve2 booted at 20:11" in answer.text
         assert "Start at boot" not in answer.text
+
+
+def test_a_guest_that_ha_recovered_long_after_the_last_row_keeps_the_outage(ask):
+    sim = build_cluster()
+    guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True).ha_state = "started"
+    sim.history.nodes["pve2"].disconnections.append(Span(LOSS, at(19)))
+    run_task(sim, at(18))
+    cut_power(sim, start=at(19))
+    details = ask(sim, "db-01", Span(at(18, 30), at(19, 30)))
+    assert "the metrics of pve2 and of its guest VM 101 (db-01) ended" in details.text
+
+
+def test_a_period_in_the_last_hour_has_the_whole_event_without_a_task(ask):
+    sim = build_cluster(now=at(20, 30))
+    hang_card(sim)
+    assert MEASUREMENT in ask(sim, "web-00", Span(at(20), at(20, 30))).text
+
+
+def test_the_serving_nodes_own_rows_do_not_end_with_its_network(ask):
+    sim = build_cluster("pve1")
+    sim.schedule(
+        LOSS, node_actions.lose_contact_until_reset, sim.history.nodes["pve1"], RESET - LOSS
+    )
+    run_task(sim, at(18), "pve1")
+    assert ask(sim).data["done"][0].endswith("but the node still ran at 18:00 (it began a task).")

@@ -162,15 +162,15 @@ def fetch_last_stops(
 def _fetch_ranges_from_day(history: TaskHistory, stops: Iterable[Stop]) -> dict[int, Stop]:
     """Return the recent stops that have a range by vm_id, each with that of the day's data.
 
-    The finding and the node's event use that data, which is coarser in Proxmox VE 8. A machine on a
-    booting node has no finding, so its data is not worth a request.
+    The finding and the node's event use that data, which is coarser in Proxmox VE 8. A machine that
+    HA manages, or whose node is booting, has no finding, so its data is not worth a request.
     """
     ranged = [
         stop
         for stop in stops
         if stop.time_range and stop.time > history.reader.now - DAY
         if stop.node_boot_time or stop.cause is not StopCause.NO_STOP_TASK  # not a backup's range
-        if not probe_booting(history, stop.machine.node)
+        if not (stop.machine.managed or probe_booting(history, stop.machine.node))
     ]
     from_day = _fetch_stops(history, [(stop.machine, stop.run) for stop in ranged], ["day"])
     ranges = {stop.machine.vm_id: stop.time_range for stop in from_day}

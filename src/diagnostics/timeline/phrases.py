@@ -35,6 +35,7 @@ class NameFormatter:
         self.times = scope.reader.fetch_time_formatter()
         self.nodes = set(scope.reader.nodes)
         self.is_cluster = len(self.nodes) > 1
+        self.serving_node = scope.reader.fetch_serving_node() if self.is_cluster else ""
         self._token_id = scope.reader.settings.token_id
         self._names = names
 

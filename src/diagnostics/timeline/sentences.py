@@ -272,7 +272,9 @@ def _describe_sign_of_life(formatter: NameFormatter, loss: Entry, sign: SignOfLi
     text = f", but the node still ran {when} (it {verb} a task)"
     if not loss.boot:  # the task of an offline node is known only if it still had its network
         return f"{text}, and later went offline without a shutdown on record"
-    return f"{text}, as after a lost network" if formatter.is_cluster else text
+    # The node that serves the RRD data keeps its own rows without a network.
+    needs_network = formatter.is_cluster and loss.node != formatter.serving_node
+    return f"{text}, as after a lost network" if needs_network else text
 
 
 def _format_later_moment(formatter: NameFormatter, entry: Entry, time: float) -> str:

@@ -22,7 +22,7 @@ from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
 from ...models import Machine
-from ...text.times import HOUR
+from ...text.times import DAY, HOUR
 from ...transport.endpoints import NODE_STATUS
 from ..explanations.stops import describe_late_stop
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
@@ -164,7 +164,7 @@ def _add_recovered_machines(
             replace(loss, type=InferredEvent.STOP_WITH_NODE, vm_id=start.machine.vm_id, subtasks=[])
             for start in starts
             if (loss.boot or scope.vm_ids) and start.lost_node == loss.node
-            if loss.time <= start.task.start_time <= loss.end_time + MAX_HA_DELAY
+            if loss.time <= start.task.start_time <= loss.bounds[1] + MAX_HA_DELAY
         )
 
 
@@ -193,7 +193,12 @@ def _fetch_stops(
     # The rows of selected machines use the last hour's data too, and their times must agree.
     use_hour = scope.vm_ids is not None
     # The guests of a node that ran on may have stopped in the period, long after their last rows.
-    last_rows = [loss.time for loss in losses if loss.outage and loss.outage.sign_of_life]
+    # Only a later task is worth the requests for data older than a day.
+    last_rows = [
+        loss.time if loss.outage.sign_of_life else max(loss.time, scope.reader.now - DAY)
+        for loss in losses
+        if loss.outage and loss.is_measurement
+    ]
     timeframes = list(choose_timeframes(scope.reader.now, min([scope.start, *last_rows]), use_hour))
     stopped = [
         machine
