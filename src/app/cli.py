@@ -39,7 +39,7 @@ def run(mcp: StrictServer) -> None:
 
         os._exit(0 if run_check() else 1)  # a normal exit would wait for hung requests
     mcp.shows_notes = options.notes == "true"
-    if options.watch_only == "true":
+    if "true" in options.watch_only:
         for tool in asyncio.run(mcp.list_tools()):
             if not tool.annotations.read_only_hint:
                 mcp.remove_tool(tool.name)
@@ -90,9 +90,10 @@ def _parse_command_line(mcp: StrictServer) -> argparse.Namespace:
     )
     parser.add_argument(
         "--watch-only",
+        action="append",  # if the option is repeated, any "true" wins
         nargs="?",
         const="true",
-        default="false",
+        default=[],
         choices=("true", "false"),
         help="offer only the three list tools, and none that start, stop or reboot machines",
     )

@@ -22,7 +22,8 @@ lost ones remain.
 1. One request per command, such as lvs or zpool list. A disk list that was sent first does not
    count against other commands. A lost request counts until pvestatd has reported again. On a
    node with an LVM storage, a scan of LVM also counts against the storage list, which would hang on
-   the same disk. That does not apply if the list gives up on LVM by itself (lvm_timeout.py).
+   the same disk. That does not apply if the list gives up on LVM by itself (lvm_timeout.py), or if
+   the scan's connection broke.
 2. Two requests in all. A lost request counts until pvestatd is known to have measured the storages.
    That takes 5 minutes, because a restart of pvestatd looks like a recovery until then. If only
    the connection seems to have failed, a report is enough, unless two storage lists timed out.

@@ -13,7 +13,7 @@ from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, build_timeout_error, wait_for_all, wait_for_result
 from .cache import Request, is_answered
-from .deadlines import LIST_TIMEOUT
+from .deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
 from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import CallCancelledError, NotProxmoxError, is_timeout
@@ -44,7 +44,8 @@ class PendingRequest(NamedTuple):
 class ClusterReader:
     """Fetches the API responses for one tool call.
 
-    All requests go to the same URL and share one deadline. Each path is requested only once.
+    All requests go to the same URL and share one deadline. Each path is requested only once. A
+    storage list that has waited for a scan of LVM gets that time back, up to EXTENDED_LIST_TIMEOUT.
 
     `prefetch` starts requests in the background. Each `fetch` waits only for the response that it
     needs, so a hung request delays nothing else. The reader is thread-safe.
@@ -303,7 +304,8 @@ class ClusterReader:
             # A list that has waited for a scan still needs its time, as to find that a NAS is off.
             sent = self.api.gate.find_start_after_scan(endpoint.path)
             if pending.start < sent < deadline:
-                deadline = min(deadline + sent - pending.start, self.api.deadline)
+                latest = min(self._start + EXTENDED_LIST_TIMEOUT, self.api.deadline)
+                deadline = max(deadline, min(deadline + sent - pending.start, latest))
         result: T | ProxmoxError = wait_for_result(response, deadline - time.monotonic())
         if self._discard_if_cancelled_by_other(endpoint, pending):
             return self._wait_for_response(endpoint)

@@ -41,6 +41,7 @@ def run_main(configured, monkeypatch):
         ("--watch-only", POWER_TOOLS, False),
         ("--watch-only=true", POWER_TOOLS, False),
         ("--watch-only=false", [], False),
+        ("--watch-only --watch-only=false", POWER_TOOLS, False),
         ("--notes", [], True),
         ("--notes=true", [], True),
         ("--notes=false", [], False),

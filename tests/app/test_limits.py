@@ -183,10 +183,11 @@ def test_a_list_that_has_returned_does_not_cancel_its_background_requests(proxmo
     assert [cancelled() for cancelled in flags] == [False]
 
 
-def test_another_programs_huge_env_file_is_ignored(tmp_path, monkeypatch):
+def test_a_huge_env_file_is_refused_instead_of_using_another_cluster(tmp_path, monkeypatch):
     project = tmp_path / "project"
     project.mkdir()
     monkeypatch.setattr("src.settings.PROJECT", project)
     (project / ".env").write_text("\n".join(map("=".join, ENVIRON.items())))
     (tmp_path / ".env").write_bytes(bytes(2 << 20))
-    assert Settings.read().user == ENVIRON["PROXMOX_USER"]
+    with pytest.raises(ProxmoxError, match="1 MiB"):
+        Settings.read()

@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from src.transport import reader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.dead_mount import CALLS, DROPPED
 from tests.support.faults import delay_response
@@ -283,3 +284,11 @@ def test_a_scan_whose_connection_broke_does_not_withhold_the_storage_list(start_
     host, client = start_host(*lose_nas(0))
     host.lose("/disks/lvmthin", DROPPED)
     assert 'Storage "nas" (nfs) is inactive' in " ".join(client.get_overview().attention)
+
+
+@pytest.mark.parametrize("scan_seconds", [8, 29.5])
+def test_a_slow_scan_never_makes_list_storage_outlast_its_timeout(start_host, scan_seconds):
+    _, client = start_host(delay_response(THIN_POOLS, scan_seconds), *lose_nas(99))
+    start = reader.time.monotonic()  # a virtual clock
+    client.get_all_storage()
+    assert reader.time.monotonic() - start < 33
