@@ -175,7 +175,7 @@ def put_under_ha(recorded):
 
 
 DISABLED = set_row("/cluster/replication", "id", "100-0", disable=1)
-FAILOVER = "In a failover, HA would at best start VM 100 (web) on pve2 with"
+FAILOVER = "In a failover, HA may try to start VM 100 (web) on pve2 with"
 
 
 def list_replication_problems(answer):
@@ -292,3 +292,16 @@ def test_a_retry_of_a_frequent_job_is_critical_once_it_has_hung_for_a_day(ask):
     job = set_last_try(25 * HOUR, pid=1234, fail_count=1, error="got timeout")
     (problem,) = ask(*job, put_under_ha).data["attention"]
     assert problem.startswith("CRITICAL")
+
+
+def test_a_stale_replica_is_not_called_the_best_case_beside_a_current_one(ask):
+    second = {"id": "100-1", "guest": 100, "target": "pve3"}
+    answer = ask(
+        *set_last_try(5 * DAY, error="got timeout"),
+        put_under_ha,
+        set_row("/cluster/replication", "id", "100-1", **second),
+        set_row(STATUS, "id", "100-1", **SYNCED | second),
+    )
+    (problem,) = list_replication_problems(answer)
+    assert f"{FAILOVER} data that is 5 days old. If that works, all later writes" in problem
+    assert "at best" not in problem

@@ -94,8 +94,9 @@ def _describe_failover(replicas: list[StaleReplica], now: float) -> str:
     )
     if not starts:
         return ""
-    # The cause of a failing job, such as a missing storage, can prevent the start too.
-    return f"In a failover, HA would at best start {starts}. All later writes would be lost."
+    # The cause of a failing job, such as a missing storage, can prevent the start too. HA may also
+    # choose another node, whose replica is current.
+    return f"In a failover, HA may try to start {starts}. If that works, all later writes are lost."
 
 
 def _describe_failover_without_sync(replicas: list[StaleReplica]) -> str:
