@@ -345,6 +345,12 @@ def has_disk(tree: DeviceTree, disk: DiskRow) -> bool:
     return any(names_disk(str(device.get("name")), disk) for device in iter_leaf_devices(tree))
 
 
+def has_unique_serial(disk: DiskRow) -> bool:
+    """A USB enclosure can give all its disks one serial number, and no WWN or `by_id_link`."""
+    has_own_id = disk.get("by_id_link") or _parse_disk_attribute(disk.get("wwn"))
+    return bool(has_own_id and _parse_disk_attribute(disk.get("serial")))
+
+
 def identify_disk(disk: DiskRow) -> str:
     """Return a key that is equal for the rows of one disk on a node, as with multipath.
 

@@ -4,7 +4,14 @@ import re
 from collections.abc import Iterator
 
 from ...transport.values import parse_bool, parse_rows
-from .disks import DeviceTree, DiskRow, has_disk, iter_leaf_devices, iter_zfs_sections
+from .disks import (
+    DeviceTree,
+    DiskRow,
+    has_disk,
+    has_unique_serial,
+    iter_leaf_devices,
+    iter_zfs_sections,
+)
 
 REDUNDANT_VDEV_NAME = re.compile(r"(mirror|raidz\d)-\d+")
 LOST_STATES = ("OFFLINE", "FAULTED", "UNAVAIL", "REMOVED")  # a DEGRADED disk is still in use
@@ -69,6 +76,15 @@ def is_needed_by_degraded_vdev(pool: DeviceTree, disk: DiskRow) -> bool:
             if own_states.difference(LOST_STATES) and any(map(_lacks_data, others)):
                 return True
     return False
+
+
+def may_be_lost_or_needed(pool: DeviceTree, disk: DiskRow) -> bool:
+    """Whether a disk's serial number fits both a complete member and one that lacks data."""
+    return not has_unique_serial(disk) and any(
+        {_lacks_data(m) for m in iter_leaf_devices(vdev) if has_disk(m, disk)} == {True, False}
+        for role in ESSENTIAL_ROLES
+        for vdev in iter_redundant_vdevs(pool, role)
+    )
 
 
 def _lacks_data(device: DeviceTree) -> bool:

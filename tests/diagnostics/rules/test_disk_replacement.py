@@ -559,3 +559,41 @@ def test_of_all_scans_only_a_running_resilver_rules_out_the_hint(describe_pool, 
 )
 def test_a_cache_device_does_not_count_as_a_second_disk(describe_pool, vdev, cache, has_hint):
     assert (SHARED_CAUSE in describe_pool("tank", vdev, cache=cache)) is has_hint
+
+
+def build_bay(number, state):
+    """Return a member in a USB enclosure that gives all its disks one serial number."""
+    name = f"/dev/disk/by-id/usb-Example_Enclosure_000000000000-0:{number}-part1"
+    return {"name": name, "leaf": 1, "state": state}
+
+
+def put_in_enclosure(device, **fields):
+    identity = {"serial": "000000000000", "wwn": "unknown", "by_id_link": None}
+    return set_row("/nodes/pve/disks/list", "devpath", device, **identity, **fields)
+
+
+@pytest.mark.parametrize("other_state", ["REMOVED", "ONLINE"])
+def test_a_disk_that_may_be_the_last_of_its_usb_mirror_is_not_simply_replaced(
+    find_problem, other_state
+):
+    mirror = build_vdev("mirror-0", build_bay(0, other_state), build_bay(1, "ONLINE"))
+    state = set_layout("tank", mirror), put_in_enclosure("/dev/sda", health="FAILED!")
+    problem = find_problem("Disk /dev/sda", *state)
+    assert problem.endswith("then replace it.") is (other_state == "ONLINE")
+    assert ("check with zpool status -L" in problem) is (other_state == "REMOVED")
+
+
+def test_a_worn_disk_does_not_hide_a_failed_one_in_the_same_usb_enclosure(find_problem):
+    state = put_in_enclosure("/dev/sda", wearout=5), put_in_enclosure("/dev/sdg", health="FAILED!")
+    assert "rated life" in find_problem("Disk /dev/sda", *state)
+    assert "FAILED!" in find_problem("Disk /dev/sdg", *state)
+
+
+@pytest.mark.parametrize("node", ["pve1", "pve2"])
+def test_a_failed_disk_with_two_paths_is_reported_once(ask, node):
+    first, second = (
+        build_ssd_row(path, "SAS1", wwn="0x5000c500a1b2c3d4", health="FAILED!")
+        for path in ("/dev/sda", "/dev/sdb")
+    )
+    rows = [first, second] if node == "pve1" else [second]
+    assert len(ask(set_disk_list(first), set_disk_list(*rows, node=node)).data["attention"]) == 1

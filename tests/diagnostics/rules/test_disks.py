@@ -159,7 +159,10 @@ SCENARIOS = {
         infrastructure_scenario(
             "a disk with two paths is beyond its rated life",
             set_disk_list(
-                *(build_ssd_row(f"/dev/sd{letter}", "SSD1", wearout=-4) for letter in "ab")
+                *(
+                    build_ssd_row(f"/dev/sd{letter}", "SSD1", wwn="0x5000c500a1b2c3d4", wearout=-4)
+                    for letter in "ab"
+                )
             ),
         ),
         infrastructure_scenario(

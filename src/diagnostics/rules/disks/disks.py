@@ -22,13 +22,18 @@ from ....cluster.disks.disks import (
     fetch_disk_groups,
     get_smart_data,
     has_disk,
+    has_unique_serial,
     is_certain_member,
     needs_attention,
     parse_disk,
     predicts_own_failure,
     probe_all_pool_disks_known,
 )
-from ....cluster.disks.zfs_redundancy import is_needed_by_degraded_vdev, iter_redundant_vdevs
+from ....cluster.disks.zfs_redundancy import (
+    is_needed_by_degraded_vdev,
+    iter_redundant_vdevs,
+    may_be_lost_or_needed,
+)
 from ....cluster.guests.config import Device, GuestConfig, fetch_machines_with_configs
 from ....cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users, list_disk_devices
 from ....cluster.storage.boot_disks import (
@@ -67,6 +72,10 @@ OSD_REPLACEMENT_ADVICE = (
 DEGRADED_POOL_ADVICE = (
     "Do not remove it yet, because another disk of the pool is lost or resilvering. Replace this "
     "one only after that disk, or its replacement, has finished its resilver."
+)
+SHARED_SERIAL_ADVICE = (
+    "Its serial number fits several disks of the pool, and one of them is lost or resilvering. "
+    "Before you replace it, check with zpool status -L that it is not a disk that still works."
 )
 FORMER_POOL_DISK_ADVICE = (
     "Before you remove it, check that it is neither passed through to a VM nor part of a pool "
@@ -107,7 +116,8 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
         disk = parse_disk(node, row)
         if needs_attention(disk):
             # Multipath lists a disk twice, with the same serial number.
-            failing.setdefault(disk.serial or (node, disk.device), (disk, row))
+            key = disk.serial if has_unique_serial(row) else (node, disk.device)
+            failing.setdefault(key, (disk, row))
     disks = sorted(failing.values(), key=lambda entry: entry[0].health in HEALTHY_SMART_STATES)
     for disk, row in disks:
         node_disks = [other for node, other in rows if node == disk.node]
@@ -289,9 +299,10 @@ def _advise_on_zfs_disk(groups: list[DiskGroup], row: DiskRow, boot_pool: DiskGr
     """Return the next step for a disk that cannot simply be replaced, and otherwise ""."""
     pools = [group for group in groups if group.kind == ZFS_POOL]
     is_needed = any(is_needed_by_degraded_vdev(pool.tree, row) for pool in pools)
+    is_ambiguous = any(may_be_lost_or_needed(pool.tree, row) for pool in pools)
     boot_vdevs = iter_redundant_vdevs(boot_pool.tree) if boot_pool else ()
     steps = join_present(
-        is_needed and DEGRADED_POOL_ADVICE,
+        DEGRADED_POOL_ADVICE if is_needed else is_ambiguous and SHARED_SERIAL_ADVICE,
         any(has_disk(vdev, row) for vdev in boot_vdevs) and advise_on_boot_disk("the disk"),
         separator=" ",
     )
