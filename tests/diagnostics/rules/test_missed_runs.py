@@ -10,6 +10,7 @@ from tests.support.backup_nights import (
     LAST_NIGHT,
     add_failed_backup,
     add_running_backup,
+    backup_scenario,
     build_backup_recording,
 )
 from tests.support.faults import STANDALONE
@@ -18,6 +19,7 @@ from tests.support.overrides import set_response, set_row
 from tests.support.periods import list_section, replay_state
 from tests.support.replay import Replay
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
+from tests.support.transcripts import run_scenario
 
 HA_STATUS = "/cluster/ha/status/current"
 WEEKDAYS = range(5)
@@ -238,3 +240,41 @@ def test_a_backup_that_began_after_the_due_time_is_not_blamed(ask_in_the_morning
     manual = add_failed_backup(LAST_NIGHT + 11 * HOUR, "RUNNING", "no content", endtime=None)
     (warning,) = list_warnings(ask_in_the_morning(old, manual, name="101"))
     assert "Run now" in warning
+
+
+@pytest.fixture
+def ask_about_dumpdir_job(monkeypatch):
+    """VM 100 once had a backup to "local". Its job writes to a directory, and has no storage."""
+
+    def remove_storage(recorded):
+        del recorded["before"]["/cluster/backup"]["data"][0]["storage"]
+
+    def ask(*overrides):
+        scenario = backup_scenario(
+            "",
+            LAST_NIGHT + 12 * HOUR,
+            add_backup_job(LAST_NIGHT, vmid="100", dumpdir="/mnt/usb"),
+            remove_storage,
+            add_backup_task(LAST_NIGHT - 5 * DAY, 100, options="100 --storage local", by="user"),
+            *overrides,
+        )
+        return run_scenario(scenario, monkeypatch)[0]
+
+    return ask
+
+
+DUMPDIR_RUN = add_backup_task(LAST_NIGHT, 100, options="100 --dumpdir /mnt/usb")
+
+
+def test_a_job_with_a_dumpdir_has_missed_its_run_only_without_a_backup(ask_about_dumpdir_job):
+    assert "that run was missed" in ask_about_dumpdir_job().text
+    assert not list_warnings(ask_about_dumpdir_job(DUMPDIR_RUN))
+
+
+def test_a_job_with_a_dumpdir_does_not_need_the_default_storage(ask_about_dumpdir_job):
+    def disable_local(recorded):
+        resources = recorded["before"]["/cluster/resources"]
+        resources["data"] = [row for row in resources["data"] if row.get("storage") != "local"]
+        set_response("/storage", [{"storage": "local", "type": "dir", "disable": 1}])(recorded)
+
+    assert "cannot run" not in ask_about_dumpdir_job(DUMPDIR_RUN, disable_local).text

@@ -50,7 +50,7 @@ def _check_job_storages(
     if not storages or reader.probe_lacks_privilege("/storage", "Datastore.Audit"):
         return
     for job in jobs:
-        if job.storage in storages:
+        if job.storage in storages or job.row.get("dumpdir"):
             continue
         name = f"storage {quote(job.storage)}"
         saved = {o.machine.vm_id for o in outcomes if o.storage == job.storage and o.is_up_to_date}

@@ -67,12 +67,22 @@ def fetch_backup_outcome(
             history.reader.gaps.add("backup results", "a backup is still running", machine.node)
         if run or not _probe_last_run_on_record(history, job, machine, logs, last):
             return None
+        if _has_run_to_dumpdir(job, machine, logs):
+            return None
         if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
             return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
     has_hung = bool(last.error) and last.archive_time < job.missed_before
     is_up_to_date |= last.is_good and not has_hung
     return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
+
+
+def _has_run_to_dumpdir(job: BackupJob, machine: Machine, logs: list[BackupLog]) -> bool:
+    """A job with a `dumpdir` writes to no storage, so the backups on `job.storage` are not its."""
+    if not job.row.get("dumpdir"):
+        return False
+    results = get_backup_results((log for log in logs if not log.storage), machine.vm_id)
+    return any(result.end_time >= job.missed_before for result in results)
 
 
 def _probe_last_run_on_record(
