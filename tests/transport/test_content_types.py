@@ -26,7 +26,8 @@ def test_a_full_storage_is_reported_as_with_the_general_types(monkeypatch, conte
 
 def test_a_full_storage_for_isos_holds_no_guest_disks(monkeypatch):
     only_isos = set_storage("local-lvm", content="iso")
-    assert "It holds no guest disks" in list_problems(monkeypatch, "thin-data-full", only_isos)[0]
+    problem = list_problems(monkeypatch, "thin-data-full", only_isos)[0]
+    assert "It allows no guest disks." in problem
 
 
 @with_each_type

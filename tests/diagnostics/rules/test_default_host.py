@@ -494,7 +494,7 @@ def test_a_full_backup_disk_pauses_no_vm_unless_it_may_hold_one(list_problems, o
     full = set_storage("usb", content="backup,images,rootdir", used=GIB, total=GIB)
     (problem,) = list_problems("healthy", full, override)
     assert problem.startswith("CRITICAL")
-    assert ("It holds no guest disks." in problem) is is_unused
+    assert ("No guest's configuration has a disk on it." in problem) is is_unused
     assert ("VMs pause" in problem) is not is_unused
 
 

@@ -74,7 +74,9 @@ from .shortages import Shortage, fetch_shortages
 TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
 MAX_MACHINES_LISTED = 3
 EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below its storage's usage
-NO_GUEST_DISKS = "It holds no guest disks."
+# A storage can still hold disks that no configuration lists, such as those of a destroyed guest.
+NO_CONFIGURED_DISKS = "No guest's configuration has a disk on it."
+NO_DISK_CONTENT = "It allows no guest disks."
 UNREADABLE_STORAGE_ADVICE = (
     "Its status could not be read, so check that its server or disk works before using it."
 )
@@ -197,7 +199,7 @@ def _build_storage_finding(
         _describe_usage(group),
         *_describe_forecast(shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
-        *([NO_GUEST_DISKS] if is_unused else _explain_contents(context, group, forecast)),
+        *([NO_CONFIGURED_DISKS] if is_unused else _explain_contents(context, group, forecast)),
         *_explain_emptier_pool(context.reader, group),
         _explain_next_step(context, shortage, all_storages),
     ]
@@ -375,7 +377,7 @@ def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str
     """Name the largest guest disks on a full file system, and the VMs without discard."""
     names = {storage.storage for storage in group if holds_guest_disks(storage)}
     if not names:
-        return [] if "backup" in group[0].content else [NO_GUEST_DISKS]
+        return [] if "backup" in group[0].content else [NO_DISK_CONTENT]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["list_storage names its largest disks."]
     machines = [
