@@ -210,6 +210,11 @@ def test_a_hang_is_critical_and_its_check_survives_a_cut(monkeypatch, state, exp
         assert ".." not in problem
 
 
+def test_a_pause_is_ended_only_if_it_is_not_intended(monkeypatch):
+    (problem,) = list_ceph_problems(monkeypatch, "ceph-layouts/ceph-paused")
+    assert "If no maintenance or shutdown needs the pause, run ceph osd unset pause." in problem
+
+
 @pytest.mark.parametrize(
     ("name", "message"),
     [

@@ -64,7 +64,7 @@ def _find_pause(checks: Row) -> Hang | None:
     """Example of the summary: pauserd,pausewr flag(s) set."""
     if "pause" not in get_check_summary(checks.get("OSDMAP_FLAGS", {})):
         return None
-    advice = "Run ceph osd unset pause to resume it."
+    advice = "If no maintenance or shutdown needs the pause, run ceph osd unset pause."
     return Hang(("OSDMAP_FLAGS",), "Ceph's I/O is paused", "hang", advice=advice)
 
 
