@@ -211,9 +211,8 @@ def _format_stop_mode_note(group: EntryGroup, results: list[MachineBackup]) -> s
         return ""
     vm_ids = stopped | {result.vm_id for result in results}
     subject = "it" if len(vm_ids) == 1 else len(stopped)
-    # A backup that failed or is still running may not have started the machine again.
-    duration = "for the backup" if group[0].failed or group[0].is_running else "temporarily"
-    return f"; {subject} {inflect(stopped, 'was', 'were')} stopped {duration} (stop mode)"
+    # The task ends with OK even if it cannot start the machine again (`exec_backup_task`).
+    return f"; {subject} {inflect(stopped, 'was', 'were')} stopped for the backup (stop mode)"
 
 
 def _format_errors(failures: list[MachineBackup]) -> str:

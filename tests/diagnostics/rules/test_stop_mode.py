@@ -174,3 +174,17 @@ def test_a_backup_whose_log_is_unread_is_not_said_to_have_left_a_vm_off(monkeypa
     text = replay_state(monkeypatch, "vm-backups/stop-mode-no-restart", 1, lose_logs).text
     assert "WARNING: Start of VM 101 (app) failed" in text
     assert LEFT_OFF not in text
+
+
+def test_a_task_that_ends_with_ok_does_not_show_that_the_guest_started_again(ask):
+    log = [
+        "INFO: starting new backup job: vzdump 100 --storage nas --mode stop",
+        "INFO: Starting Backup of VM 100 (qemu)",
+        f"INFO: Backup started at {format_log_time(START + TURN)}",
+        STOP_LINE,
+        "INFO: restarting vm",
+        f"INFO: Backup finished at {format_log_time(START + TURN + 70)}",
+    ]
+    backup = add_task_at(TURN, "vzdump", 100, ROOT, seconds=70, log=log)
+    answer = ask(*go_off(TURN + 65), backup, SHUTDOWN, fail_start(TURN + 68), **LOOKUP)
+    assert "; it was stopped for the backup (stop mode)." in answer.text
