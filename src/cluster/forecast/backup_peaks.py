@@ -105,7 +105,8 @@ def _find_peak(storage: Storage, week: History, maxima: History) -> BackupPeak |
         free - swing,  # space may have been freed since
     )
     loss = free_by_week[-1] - free_by_week[0]
-    basis = Basis(loss, days=7 * RECURRING_WEEKS, rate=weekly_loss / 7, is_loss=True)
+    is_of_peaks = free_by_week is free_at_peaks
+    basis = Basis(loss, 7 * RECURRING_WEEKS, weekly_loss / 7, is_loss=True, is_of_peaks=is_of_peaks)
     return BackupPeak(storage, swing, int(room / weekly_loss * WEEK / DAY), basis)
 
 

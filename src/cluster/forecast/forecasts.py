@@ -257,6 +257,7 @@ def _build_usage_growth(source: Storage, basis: Basis) -> UsageGrowth:
         amount=round(basis.amount),
         days=round(basis.days, 2),
         is_loss_of_free_space=basis.is_loss,
+        is_of_peaks=basis.is_of_peaks,
         level_days=basis.level_days,
         assumed_per_day=round(basis.rate),
     )

@@ -41,6 +41,7 @@ FAST_DAY_FACTOR = 3  # of the daily rate; a job that runs every other night reac
 # Of the daily rate. A smaller weekly step moves the date by under two days, and is no fast day.
 WEEKLY_RATE_FACTOR = 1.25
 LEVEL_RATIO = 0.2  # of the daily rate; usage that changes by less is level
+FREED_RATIO = 0.1  # of a rise; if more has been freed since, only the peaks rose by that much
 # For some hours, Ceph's backfill takes free space just as a runaway guest does.
 LOSS_SCALES = (DAYS, PAIRS_OF_DAYS, MOST_DAYS)
 USAGE_SCALES = (HOURS, *LOSS_SCALES)
@@ -108,7 +109,10 @@ def _measure_basis(history: History, current: Measurement, scale: Scale, rate: f
     """Measure the rise of the peak from the start of a scale's periods until now."""
     first, *later = list_peaks(history, scale.period, scale.periods)
     start = find_past_row(history, scale.periods * scale.period / DAY)
-    return Basis(max(*later, current.used) - first, (current.time - start.time) / DAY, rate)
+    peak = max(*later, current.used)
+    amount = peak - first
+    is_of_peaks = peak - current.used > FREED_RATIO * amount
+    return Basis(amount, (current.time - start.time) / DAY, rate, is_of_peaks=is_of_peaks)
 
 
 def _count_level_days(week: History, current: Measurement, rate: float) -> int:

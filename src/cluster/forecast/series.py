@@ -16,6 +16,7 @@ class Basis(NamedTuple):
         rate: The bytes per day that the date assumes.
         level_days: The whole days for which the usage has been level since.
         is_loss: Whether the figures are a loss of free space, whatever took it.
+        is_of_peaks: Whether only the peaks rose by `amount`, because space has been freed since.
     """
 
     amount: float
@@ -23,6 +24,7 @@ class Basis(NamedTuple):
     rate: float
     level_days: int = 0
     is_loss: bool = False
+    is_of_peaks: bool = False
 
 
 def find_past_row(history: History, days_ago: float) -> Measurement:

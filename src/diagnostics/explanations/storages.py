@@ -100,6 +100,8 @@ def format_free_space(storage: Storage) -> str:
 
 def _format_growth(growth: UsageGrowth, is_named: bool) -> str:
     noun, verb = ("free space", "fell") if growth.is_loss_of_free_space else ("usage", "grew")
+    if growth.is_of_peaks:
+        noun = f"{'minimum' if growth.is_loss_of_free_space else 'peak'} {noun}"
     owner = f" of storage {quote(growth.storage)}" if is_named else ""
     period = f"{24 * growth.days:.0f} hours" if growth.days < 2 else f"{growth.days:.0f} days"
     text = f"{noun}{owner} {verb} {format_bytes(growth.amount)} in the last {period}"

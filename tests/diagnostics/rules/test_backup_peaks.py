@@ -103,9 +103,9 @@ def test_a_storage_is_dated_by_its_peak(replay, step, case):
 def test_a_row_has_the_free_space_beside_the_peak(replay, step):
     answer = replay(*fill(step, grow(796), back_up(190)))
     assert re.search(
-        r"204\.0 GiB free, free space fell 42\.0 GiB in the last 21 days, and a recurring peak "
-        r"needs about 1[89]\d\.\d GiB extra; full in about \d days if that continues, or sooner "
-        "during a backup",
+        r"204\.0 GiB free, minimum free space fell 42\.0 GiB in the last 21 days, and a recurring "
+        r"peak needs about 1[89]\d\.\d GiB extra; full in about \d days if that continues, or "
+        "sooner during a backup",
         answer.text,
     )
 
@@ -127,8 +127,9 @@ def test_the_overview_says_how_much_space_the_peak_takes(replay, step):
     size = "224.0 GiB" if step < HOUR else "223.2 GiB"  # a longer row includes more growth
     (problem,) = list_space_problems(answer)
     assert problem == (
-        'WARNING: Storage "usb" on pve is 77% full. Its free space fell 42.0 GiB in the last 21 '
-        "days. It will be full in about 3 days if that continues, or sooner during a backup. That "
+        'WARNING: Storage "usb" on pve is 77% full. Its minimum free space fell 42.0 GiB in the '
+        "last 21 days. "
+        "It will be full in about 3 days if that continues, or sooner during a backup. That "
         'date is for a recurring peak: storage "usb" has 230.0 GiB free, and temporarily needs '
         f"about {size}, as when a backup is written before the old one is pruned. When its space "
         "runs out, backups to it will fail. Run du in the storage's directory on pve to see what "

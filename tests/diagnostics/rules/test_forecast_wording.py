@@ -110,3 +110,12 @@ def test_only_a_space_with_archives_can_be_full_sooner(replay, step, changes, is
     state = fill("usb", 1000, lambda age: 800 - 20 * age / DAY, step)
     (problem,) = list_space_problems(replay(*state, set_storage("usb", **changes)))
     assert ("if that continues, or sooner during a backup." in problem) is is_sooner
+
+
+def test_after_a_clean_up_only_the_peak_is_said_to_have_grown(replay, step):
+    def used_at(age):
+        return 400 if age < 60 else 900 - 30 * age / DAY
+
+    answer = replay(*fill("local-lvm", 1000, used_at, step))
+    assert re.search(r"600\.0 GiB free, peak usage grew [\d.]+ GiB in the last ", answer.text)
+    assert find_storage(answer, "local-lvm")["growth"]["is_of_peaks"]
