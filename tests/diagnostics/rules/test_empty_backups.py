@@ -85,7 +85,10 @@ FAILED_LIVE_RESTORE = add_task_at(-30 * HOUR, "qmrestore", 105, status="live-res
 def test_a_failed_live_restore_stays_a_warning(ask, since):
     (problem,) = ask(FAILED_LIVE_RESTORE, *since).data["attention"]
     assert problem.startswith("WARNING: Restore of VM 105 (noos) failed")
-    assert "The disks of VM 105 (noos) may be incomplete. If backups from before" in problem
+    assert (
+        "The disks of VM 105 (noos) may be incomplete. A restore over a VM erases its disks, so "
+        "first save any newer data on them. If backups from before"
+    ) in problem
 
 
 @pytest.mark.parametrize("status", ["OK", None], ids=["succeeded", "running"])

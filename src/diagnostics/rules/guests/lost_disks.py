@@ -14,6 +14,8 @@ from ....text.guide import cite_guide
 from ....text.names import join_machine_names
 from ....transport.reader import ClusterReader
 
+# The finding lasts, so the VM may have been repaired or reinstalled, and used since.
+OVERWRITE_CAUTION = "A restore over a VM erases its disks, so first save any newer data on them."
 RECOVERY_ADVICE = (
     "If backups from before the failed restore remain, protect them, and restore one of those. "
     f"See {cite_guide('Backup Protection')}."
@@ -25,7 +27,8 @@ def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
     vms = fetch_vms_left_without_disks(history, machines)
     if not vms:
         names = join_machine_names(vm for vm in machines if find_failed_live_restore(history, vm))
-        return names and f"The disks of {names} may be incomplete. {RECOVERY_ADVICE}"
+        text = f"The disks of {names} may be incomplete. {OVERWRITE_CAUTION} {RECOVERY_ADVICE}"
+        return names and text
     sentences = [f"{join_machine_names(vms)} {inflect(vms, 'has', 'have')} no disks."]
     jobs = fetch_enabled_jobs(history.reader)
     if covered := [vm for vm in vms if any(job_includes_machine(job, vm) for job in jobs)]:
