@@ -221,7 +221,7 @@ def test_without_the_ha_status_a_lost_qdevice_and_an_offline_node_put_quorum_in_
 ):
     text = replay_state(monkeypatch, state, 0, set_response(HA_STATUS, None, 500)).text
     assert ("may already have lost quorum" in text) is may_be_lost
-    assert ("It may lose quorum if a node fails" in text) is not may_be_lost
+    assert ("The cluster may lose quorum if a node fails" in text) is not may_be_lost
 
 
 QDEVICE_ADDRESS = "10.16.1.5"
@@ -299,3 +299,16 @@ def test_a_qdevice_with_a_host_name_is_matched_by_name(monkeypatch, host, text):
         recorded["before"][QDEVICE]["data"]["QNetd host"] = f"{host}:5403"
 
     assert text in advise(monkeypatch, "qdevice-healthy", "pve2", rename)
+
+
+def test_a_lost_link_to_the_qdevice_is_reported_for_the_serving_node(monkeypatch):
+    text = replay_state(monkeypatch, "two-nodes/qnetd-off", 0).text
+    assert "WARNING: Node pve1 cannot reach the QDevice at" in text
+
+
+@pytest.mark.parametrize("node", ["pve1", "pve2"])
+def test_only_the_node_without_a_link_is_known_to_lack_the_vote(monkeypatch, node):
+    advice = advise(monkeypatch, "qnetd-off", node)
+    assert f"The cluster has NO QUORUM without {node}" in advice
+    assert "The QDevice's vote is missing, because pve1 cannot reach the QDevice." in advice
+    assert ("The other nodes may keep quorum if pvecm status" in advice) is (node == "pve1")

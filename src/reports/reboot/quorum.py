@@ -114,7 +114,13 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice
         verdict += f", {explain_two_vote_exceptions(reader)}"
     sentences.append(join_present(f"{verdict}.", lost_qdevice, separator=" "))
     if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:
-        sentences.append("The QDevice's vote is missing, because the QDevice cannot be reached.")
+        # The other nodes' links are not visible, and a node with a link gets the vote.
+        node = reader.fetch_serving_node() or "the serving node"
+        sentences.append(f"The QDevice's vote is missing, because {node} cannot reach the QDevice.")
+        if node == reboot.node and votes.of_nodes + 1 >= votes.needed:
+            sentences.append(
+                "The other nodes may keep quorum if pvecm status on each of them counts that vote."
+            )
     if fetch_votes_without(reader, reboot.leaving).is_quorate:
         resets = _explain_resets(reboot)
         sentences.append(f"No machine can start until quorum returns with {reboot.node}.{resets}")

@@ -56,9 +56,11 @@ def check_qdevice(context: RuleContext) -> Iterator[Finding]:
         # Only the HA status shows a loss of quorum that the QDevice has caused.
         consequence = "The cluster may already have lost quorum, which pvecm status shows."
     else:
-        consequence = "It may lose quorum if a node fails."
+        consequence = "The cluster may lose quorum if a node fails."
+    node = context.reader.fetch_serving_node()  # the other nodes' links are not visible
+    subject = f"Node {node}" if node else "The serving node"
     text = (
-        f"The cluster cannot reach its QDevice at {host}: {quote(state)}. {consequence} Run "
+        f"{subject} cannot reach the QDevice at {host}: {quote(state)}. {consequence} Run "
         "systemctl status corosync-qnetd on the QDevice host."
     )
     yield Finding(Severity.WARNING, text)
