@@ -192,6 +192,7 @@ def test_disabled_corosync_is_reported_only_on_a_cluster_node(monkeypatch: Patch
         "attention"
     ]
     assert finding.startswith("WARNING: Service corosync is disabled on pve1.")
+    assert "boot" not in finding
     assert not run_scenario(infrastructure_scenario("", disabled, STANDALONE), monkeypatch)[0].data[
         "attention"
     ]

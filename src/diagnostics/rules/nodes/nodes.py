@@ -253,7 +253,10 @@ def check_services(context: RuleContext) -> Iterator[Finding]:
 
 
 def check_corosync(context: RuleContext) -> Iterator[Finding]:
-    """Report the cluster nodes on which the corosync service is disabled."""
+    """Report the cluster nodes on which the corosync service is disabled.
+
+    A boot still starts the service, because pve-cluster.service has Wants=corosync.service.
+    """
     reader = context.reader
     # Booting nodes are checked too. Without corosync, a node waits for quorum forever, so it never
     # finishes booting.
@@ -268,8 +271,8 @@ def check_corosync(context: RuleContext) -> Iterator[Finding]:
             reader.invalidate(SERVICES, node)
         advice = format_command_advice(nodes, "systemctl enable --now corosync")
         text = (
-            f"Service corosync is disabled on {join_truncated(nodes)}. Without it, a node does not "
-            f"join the cluster at boot. {advice}"
+            f"Service corosync is disabled on {join_truncated(nodes)}. A node needs it to be part "
+            f"of the cluster. {advice}"
         )
         yield Finding(Severity.WARNING, text)
 
