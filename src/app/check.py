@@ -109,7 +109,7 @@ def _check_privileges(settings: Settings, permissions: Permissions) -> Iterator[
     if power_paths:
         yield f"The token can start and stop machines under {join_truncated(power_paths)}."
     else:
-        yield "The token is read-only. To let it start and stop machines, run as root on a node:"
+        yield "The token cannot start or stop machines. To allow that, run as root on a node:"
         yield from (
             f"  {line}" for line in format_grant_commands({"/vms": POWER_PRIVILEGE}, settings)
         )

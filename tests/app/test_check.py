@@ -278,3 +278,15 @@ def test_a_node_that_does_not_respond_is_not_called_offline(sample_cluster, conf
     sample_cluster.raw["/nodes/pve2/status"] = refuse
     assert run_check()
     assert "Node pve2 does not report its status." in capfd.readouterr().out
+
+
+def test_a_token_that_can_delete_backups_is_not_called_read_only(sample_cluster, configured, capfd):
+    async def respond(request):
+        storage = {"/storage": AUDIT_PRIVILEGES | {"Datastore.Allocate": 1}}
+        return web.json_response({"data": QUICK_START_PERMISSIONS | storage})
+
+    sample_cluster.raw["/access/permissions"] = respond
+    run_check()
+    report = capfd.readouterr().out
+    assert "The token cannot start or stop machines." in report
+    assert "read-only" not in report
