@@ -106,3 +106,11 @@ def test_coarse_rrd_data_gives_a_range_for_the_loss_of_contact(ask):
     ]
     text = ask(PVE3_OFFLINE, set_response("/nodes/pve3/rrddata?timeframe=day", rows)).text
     assert "Contact with pve3 was lost between 17:30 and 18:30" in text
+
+
+@pytest.mark.parametrize("state", ["stopped", "error"])
+def test_ha_is_not_said_to_be_moving_a_machine_of_a_removed_node(ask, state):
+    orphan = set_resource("qemu/401", node="pve9", status="unknown", hastate=state)
+    text = ask(orphan, tool="start_machine", expect=Outcome.ERROR, vm_id=401, node="pve9").text
+    assert "Node pve9 is no longer in the cluster, and HA may move VM 401" in text
+    assert "HA does not move a guest that Datacenter > HA shows as disabled or in state" in text

@@ -109,8 +109,12 @@ def build_orphaned_machines_error(node: str, machines: list[Machine]) -> Proxmox
     unmanaged = [machine for machine in machines if not machine.managed]
     if not unmanaged:
         names = format_names_or_count(machines)
-        cause = f"Node {node} is no longer in the cluster, and HA is moving {names} to another one."
-        return ProxmoxError(cause, "Check again in 3 minutes.")
+        # A disabled resource has the HA state "stopped", like one that HA recovers.
+        return ProxmoxError(
+            f"Node {node} is no longer in the cluster, and HA may move {names} to another one.",
+            "Check again in 3 minutes. HA does not move a guest that Datacenter > HA shows as "
+            "disabled or in state error.",
+        )
     names = format_names_or_count(unmanaged)
     files = join_truncated(
         f"/etc/pve/nodes/{node}/{KINDS[machine.type].folder}/{machine.vm_id}.conf"
