@@ -112,7 +112,7 @@ def test_a_silent_balloon_alone_does_not_cost_a_vm_its_time(proxmox, action, sta
         ("shutdown", {"ha": "started", "config": WINDOWS}, "30 min. After the timeout, HA forces"),
         ("shutdown", {"type": "lxc", "ha": "started"}, "10 min. HA does not force a container"),
         ("reboot", {"config": LONG}, "40 min. If the VM goes off after the timeout, it stays off"),
-        ("reboot", {"type": "lxc"}, "10 min. After the timeout, Proxmox kills and restarts"),
+        ("reboot", {"type": "lxc"}, "10 min. After the timeout, Proxmox kills the container"),
     ],
 )
 def test_an_unfinished_action_gives_its_timeout(proxmox, action, guest, outlook):

@@ -41,8 +41,13 @@ HA_STATES = {
         "HA ignores the guest until the cause is fixed and its HA state is set to disabled, which "
         "also stops it. After that, set the state to started if the guest should run."
     ),
-    "recovery": "A guest in this state is down until HA finds a node that its rules allow.",
-    "fence": "A guest in this state is down until HA has fenced its node and moved it elsewhere.",
+    "recovery": (
+        "A guest in this state is down at least until HA finds a node that its rules allow."
+    ),
+    "fence": (
+        "A guest in this state is down at least until HA has fenced its node and moved it "
+        "elsewhere."
+    ),
     "queued": "HA normally processes a queued guest within seconds.",
 }
 

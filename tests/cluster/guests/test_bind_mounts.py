@@ -94,7 +94,7 @@ def test_a_reboot_that_hangs_names_the_lost_storage(monkeypatch, path, is_lost):
     answer, replay = run_scenario(scenario, monkeypatch)
     assert len(replay.posts) == 1
     assert ('uses storage "nas", which pve reports as unavailable' in answer.text) is is_lost
-    assert ("Proxmox kills and restarts the container" in answer.text) is not is_lost
+    assert ("Proxmox kills the container" in answer.text) is not is_lost
 
 
 @pytest.mark.parametrize("exit_status", ["OK", "got timeout"])

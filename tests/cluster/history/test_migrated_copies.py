@@ -61,6 +61,7 @@ def test_a_copy_is_a_warning_only_if_a_boot_would_start_it(ask, guard):
     answer = ask(*LONG_RUN, migrate(), *guard, tool="list_machines", node="pve1")
     (problem,) = list_problems_of_vm(answer)
     assert problem.startswith("NOTICE" if guard else "WARNING")
+    assert ("next boot can start a duplicate" in problem) is (not guard)
     assert ("Before the reboot, turn off Start at boot for VM 100" in answer.text) is (not guard)
 
 

@@ -229,3 +229,8 @@ def test_the_details_say_that_ha_cannot_recover_a_local_disk(
     fact = "local disks not replicated, so HA cannot recover the machine on another node"
     assert answer.data["machines"][0].get("replication") == (fact if is_stranded else None)
     assert (fact in answer.text) is is_stranded
+
+
+@pytest.mark.parametrize("state", ["fence", "recovery"])
+def test_a_recovery_is_not_promised_to_end_the_outage(ask, state):
+    assert "is down at least until HA" in ask(set_machine("qemu/400", hastate=state)).text

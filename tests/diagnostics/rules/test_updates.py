@@ -269,3 +269,4 @@ def test_several_nodes_are_updated_and_rebooted_one_at_a_time(ask, has_several_n
     assert ("one node at a time" in kernel) is has_several_nodes
     assert "reboot advice (list_machines with that node)" in kernel
     assert "convenient" not in kernel
+    assert "unless an older one is pinned" in kernel

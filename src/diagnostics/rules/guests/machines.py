@@ -139,7 +139,7 @@ def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
     for starts_at_boot, group in group_by(copies, lambda copy: copy.vm_id in onboot_ids).items():
         text = describe_migrated_copies(*group)
         if starts_at_boot:
-            text += " Turn off Start at boot, or the node's next boot starts a duplicate."
+            text += " Turn off Start at boot, or the node's next boot can start a duplicate."
         yield Finding(Severity.WARNING if starts_at_boot else Severity.NOTICE, text)
     if doubtful := [machine for machine in stopped if probe_copy_or_clone(history, machine)]:
         text = (

@@ -203,7 +203,7 @@ def _check_running_kernels(
     for (running, newest), nodes in nodes_by_kernels.items():
         text = (
             f"Kernel {newest} is installed on {join_truncated(nodes)}, but {running} is still "
-            f"running. The new kernel takes effect at the next boot, unless {running} is pinned. "
+            "running. The new kernel takes effect at the next boot, unless an older one is pinned. "
             f"{advice}"
         )
         yield Finding(Severity.NOTICE, text)
