@@ -194,7 +194,7 @@ def test_only_a_good_backup_ends_the_notice(ask_in_the_morning):
 
 @pytest.mark.parametrize(
     ("task_type", "holder"),
-    [("qmrestore", "A restore that is still running"), ("qmmove", "Another task")],
+    [("qmrestore", "A restore that is still running"), ("qmmove", "Another task or a command")],
 )
 def test_a_start_that_meets_the_lock_advises_only_waiting(monkeypatch, task_type, holder):
     scenario = build_recorded_call("vm-backups/restore-during")
