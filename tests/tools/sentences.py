@@ -34,7 +34,7 @@ EXPECTED_OUTCOME_BY_PROMPT = {
     "Is anything wrong?": "A disk of pve2 fails, nfs1 is full in 5 days, the backup of mail "
     "failed, erp is locked, and proxy went off by itself.",
     "What happened last night?": "pve2 was rebooted at 23:00 UTC, and the backup of mail failed.",
-    "Who rebooted pve2?": "Proxmox does not record it. It was no crash.",
+    "Who rebooted pve2?": "The tasks do not show it. It was no crash.",
     "Qui a arrêté la VM db ?": "admin@pve, 25 hours ago.",
     "Warum ist der Proxy aus?": "Nobody stopped it through Proxmox. It went off two hours ago.",
     "Pourquoi la boutique est-elle coupée toutes les heures ?": "The token cron@pve!shop "

@@ -27,7 +27,7 @@ from .sources import fetch_machine_entries, fetch_node_entries
 
 DEFAULT_MAX_EVENTS = 15  # events
 RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
-NODE_SHUTDOWN_NOTE = "Proxmox does not record who rebooted or shut down a node."
+NODE_SHUTDOWN_NOTE = "The task history does not show who rebooted or shut down a node."
 DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 

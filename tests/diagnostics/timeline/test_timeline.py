@@ -261,7 +261,7 @@ def test_only_a_period_says_that_nobody_is_on_record_for_a_reboot(call_on_health
     for arguments, count in (({}, 0), ({"since": "24h"}, 1)):
         text = call_on_healthy_cluster(*reboots, **arguments).text
         assert len(re.findall(r"pve\d rebooted", text)) == 2
-        assert text.count("Proxmox does not record who") == count
+        assert text.count("The task history does not show who") == count
 
 
 def test_a_running_bulk_shutdown_by_root_is_shown_as_a_possible_node_shutdown(fetch_timeline):

@@ -210,7 +210,7 @@ NO_CLAIM = (
     r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
     r"is incomplete.*|^Older events and usage",
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
-    r"does not record.*|the checks that ran|.*: no response in time$|did not respond|timed out",
+    r"does not show who.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r"^Privileged: ",
     r"Set to start at boot, but still stopped: .*|(?:is|are) stopped$",
     r"^Forcing quorum with pvecm expected 1 is safe only if the other nodes are powered off$",
