@@ -8,6 +8,7 @@ Known limits:
   rows are too coarse to rule out hours or, in Proxmox VE 8, days.
 - A successful shutdown is not compared with RRD data, which would cost requests on a healthy
   cluster. It therefore excuses a guest that was started outside Proxmox since, as by lxc-start.
+- A stopped VM with the lock `suspended` counts as hibernated, even if it ran with a leftover lock.
 - A Stop that is sent to a dead VM counts as a request to stay off a day later.
 - A shutdown by a stop mode backup or by the node is no excuse, because the machine should have come
   back. Nor is a user's shutdown before a node's reboot, if the bulk start then hangs.

@@ -377,9 +377,9 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
 
 
 def _find_end_of_shutdown(history: TaskHistory, machine: Machine, start_time: int) -> int:
-    """A guest runs until its shutdown task ends, which can take minutes."""
+    """A guest runs until the task of its shutdown, or of a VM's reboot, ends."""
     for task in reversed(get_lifetime(history, machine).tasks):
-        if task.type in SHUTDOWN_TYPES and task.start_time == start_time:
+        if task.type in (*SHUTDOWN_TYPES, "qmreboot") and task.start_time == start_time:
             return task.end_time or start_time
     return start_time
 

@@ -135,6 +135,12 @@ def test_a_vm_is_off_since_the_end_of_its_shutdown(ask):
     assert machine["off_since"] == START + at + 181
 
 
+def test_a_vm_that_stays_off_after_a_reboot_is_off_since_the_end_of_that_task(ask):
+    reboot = add_task_at(-13 * HOUR - 480, "qmreboot", 100, seconds=480)
+    (machine,) = ask(*LONG_RUN, reboot, **LOOKUP).data["machines"]
+    assert machine["off_since_time"].startswith("05:00")
+
+
 @pytest.mark.parametrize("call", [LOOKUP, {}], ids=["lookup", "overview"])
 def test_the_shutdown_by_a_job_that_has_waited_is_that_jobs_step(ask, call):
     start, turn = -3 * HOUR, -HOUR
