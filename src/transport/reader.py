@@ -85,6 +85,8 @@ class ClusterReader:
     @property
     def now(self) -> float:
         """Proxmox's time in seconds since 1970. The value is constant during a tool call."""
+        if self._now is not None:  # a large overview asks thousands of times
+            return self._now
         with self._lock:
             if self._now is None:
                 self._now = self.api.now
@@ -307,7 +309,8 @@ class ClusterReader:
                 latest = min(self._start + EXTENDED_LIST_TIMEOUT, self.api.deadline)
                 deadline = max(deadline, min(deadline + sent - pending.start, latest))
         result: T | ProxmoxError = wait_for_result(response, deadline - time.monotonic())
-        if self._discard_if_cancelled_by_other(endpoint, pending):
+        is_unsent = isinstance(result, CallCancelledError)
+        if is_unsent and self._discard_if_cancelled_by_other(endpoint, pending):
             return self._wait_for_response(endpoint)
         return result
 

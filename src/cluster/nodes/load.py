@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from enum import StrEnum
 from itertools import pairwise
@@ -72,7 +72,7 @@ def fetch_current_usage(
     """
     if resource is NodeResource.MEMORY:
         sizes = {m.vm_id: max(m.memory_total or 0, m.memory_used or 0) for m in machines}
-        return {**sizes, **fetch_measured_memory(reader)}
+        return {**sizes, **fetch_measured_memory(reader, sizes)}
     usage = {}
     for row in reader.fetch_list(RESOURCES):
         if row["type"] in KINDS and row.get("uptime"):
@@ -81,9 +81,10 @@ def fetch_current_usage(
     return usage
 
 
-def fetch_measured_memory(reader: ClusterReader) -> dict[int, int]:
+def fetch_measured_memory(reader: ClusterReader, vm_ids: Collection[int]) -> dict[int, int]:
     """Return the bytes that machines occupy on their nodes, by vm_id. Omits unknown figures."""
-    rows = (row for row in reader.fetch_list(RESOURCES) if row["type"] in KINDS)
+    guests = (row for row in reader.fetch_list(RESOURCES) if row["type"] in KINDS)
+    rows = (row for row in guests if int(row["vmid"]) in vm_ids)
     return {int(row["vmid"]): size for row in rows if (size := parse_memory_on_node(row))}
 
 

@@ -96,7 +96,7 @@ def explain_total_usage(
     """Add up the machines' usage. Examples: 3.9 cores, 5.0 GiB, up to 32.0 GiB."""
     ids = {machine.vm_id for machine in machines}
     total = _format_usage(resource, sum(usage[vm_id] for vm_id in ids))
-    if resource is NodeResource.MEMORY and ids.difference(fetch_measured_memory(reader)):
+    if resource is NodeResource.MEMORY and ids.difference(fetch_measured_memory(reader, ids)):
         return f"up to {total}"
     return total
 

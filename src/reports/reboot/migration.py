@@ -75,7 +75,7 @@ def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
     If a VM's memory on its node is unknown, as on Proxmox VE 8, the guest's figure is a minimum.
     """
     reader = reboot.reader
-    measured = fetch_measured_memory(reader)
+    measured = fetch_measured_memory(reader, {machine.vm_id for machine in moving})
     usage = fetch_guest_memory(reader) | measured
     targets = fetch_node_memory(reader, reboot.targets & reader.reporting).values()
     if len(targets) < len(reboot.targets) or any(target.zfs_cache is None for target in targets):
