@@ -172,6 +172,8 @@ def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) 
         if claim.most < FOREVER:
             own = replace(claim, subjects=subjects)
             true = [fact for fact in case.history.facts if is_reported(fact, [own])]
+            if len(true) <= claim.most:  # the usual case, and counting is slow
+                continue
             count = sum(_must_be_counted(case, claim, fact, others) for fact in true)
             if count > claim.most:
                 yield f"{count} {_describe(claim, subjects)} that no other event reports"
