@@ -110,6 +110,12 @@ def test_a_row_has_the_free_space_beside_the_peak(replay, step):
     )
 
 
+def test_a_peak_that_fills_the_storage_gives_the_loss_between_the_peaks(replay, step):
+    """The minimum free space is 0 in each week, so it has not fallen."""
+    answer = replay(*fill(step, grow(), back_up(400)))
+    assert "230.0 GiB free, free space fell 42.0 GiB in the last 21 days" in answer.text
+
+
 def test_one_higher_peak_does_not_turn_a_notice_into_a_warning(replay, step):
     answer = replay(*fill(step, grow(), back_up(190), keep_for_a_day(40, 2)))
     (problem,) = list_space_problems(answer)
