@@ -36,6 +36,7 @@ from .reboot.advice import (
 )
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
+from .storage_totals import fetch_storage_totals
 from .unused_disks import fetch_unused_disks
 from .usage import fetch_machine_usage
 
@@ -187,6 +188,8 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:
         fetchers.append(fetch_stop_details)
+    if selection.is_detailed and selection.wants_details:
+        fetchers.append(fetch_storage_totals)
     if (selection.is_detailed and selection.shown) or selection.period:
         fetchers.append(fetch_activity)
     if selection.period and not selection.has_too_many_for_details:

@@ -85,6 +85,7 @@ class Details:
     activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
     unused_disks: list[str] = field(default_factory=list)  # one line per storage
+    storage_totals: list[str] = field(default_factory=list)
     usage: list[str] = field(default_factory=list)
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`

@@ -40,6 +40,15 @@ def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
     return bool(propagates) if re.fullmatch(r"/\w+", path) else propagates is not None
 
 
+def can_audit_all_guests(permissions: Permissions) -> bool:
+    """Whether the token has VM.Audit on /vms, and no role on a guest's own path takes it away.
+
+    Proxmox omits a path on which the token has no privilege at all, so NoAccess goes unnoticed.
+    """
+    guest_paths = (path for path in permissions if path.startswith("/vms/"))
+    return all(has_privilege(permissions, path, "VM.Audit") for path in ("/vms", *guest_paths))
+
+
 def format_audit_grant_commands(permissions: Permissions, settings: Settings) -> list[str]:
     """Return the pveum commands that grant the missing read-only privileges."""
     grants: dict[str, str] = {}

@@ -68,7 +68,7 @@ def test_a_node_has_the_values_of_the_overview(client):
     rows = call_tool("list_infrastructure").data["nodes"]
     for node, row in zip(client.get_nodes(), rows, strict=True):
         assert row["cpu"] is not None
-        assert to_row(node, row) == row
+        assert to_row(node, row) == row | {"guest_memory": None}  # it needs the guests' tasks
         assert client.get_node_resources(node.node) == node
 
 

@@ -60,6 +60,48 @@ def test_a_machine_that_is_being_backed_up_moves_afterwards(advise):
     assert "would migrate use 108.0 GiB" in " ".join(advise(*backup))
 
 
+def confine(resources, nodes, **options):
+    rule = {"type": "node-affinity", "resources": resources, "nodes": nodes} | options
+    return set_row("/cluster/ha/rules", "rule", resources, **rule)
+
+
+@pytest.fixture
+def list_lacks(advise):
+    """pve2 has 55 GiB free, and pve3 has 200. VM 100 uses 60 GiB, and VM 112 uses 48."""
+    cluster = PVE3_IS_TARGET, set_free_memory("pve3", 200)
+    return lambda *overrides: [line for line in advise(*cluster, *overrides) if "run out" in line]
+
+
+@pytest.mark.parametrize("strict", [0, 1])
+def test_room_that_the_rules_exclude_does_not_count(list_lacks, strict):
+    (lack,) = list_lacks(confine("vm:100", "pve1,pve2", strict=strict))
+    assert lack == (
+        "pve2 can run out of memory: the machines that HA's rules would send there use 60.0 GiB, "
+        "but that node has only 55.0 GiB free in total. HA migrates machines even if memory is "
+        "short."
+    )
+
+
+def test_machines_of_different_rules_share_the_room_of_their_nodes(list_lacks):
+    rules = confine("vm:100", "pve2"), confine("vm:112", "pve2:2,pve3:1")
+    (lack,) = list_lacks(*rules, set_free_memory("pve2", 100))
+    assert "use 108.0 GiB, but that node has only 100.0 GiB free" in lack
+
+
+def test_a_machine_that_may_go_elsewhere_is_not_counted_for_a_rules_nodes(list_lacks):
+    assert not list_lacks(confine("vm:112", "pve1,pve2"))
+
+
+def test_the_totals_are_compared_too(list_lacks):
+    (lack,) = list_lacks(confine("vm:112", "pve2"), set_free_memory("pve3", 5))
+    assert lack.startswith("pve2, pve3 can run out of memory: the machines that HA would migrate")
+
+
+def test_an_unknown_node_outside_the_rule_hides_no_lack(list_lacks):
+    (lack,) = list_lacks(confine("vm:100", "pve2"), set_row("/nodes", "node", "pve3", mem=None))
+    assert lack.startswith("pve2 can run out of memory")
+
+
 NO_KNOWN_LACK = {
     "one is already migrating": [
         set_machine("qemu/100", lock="migrate"),

@@ -2,6 +2,7 @@
 
 import pytest
 
+from src.reports.storage_totals import COVERAGE_NOTE
 from tests.support.overrides import NODES, set_machine, set_response
 from tests.support.periods import list_section
 from tests.support.scenarios import HOUR, NOW
@@ -36,6 +37,10 @@ def set_vms(count, **options):
     )
 
 
+def mentions_unused_disks(answer):
+    return "unused" in f"{answer.text} {answer.data}".replace(COVERAGE_NOTE, "").lower()
+
+
 def look_up(ask, machine, **options):
     answer = ask(set_config(machine, **options), tool="list_machines", name=machine[-3:])
     return answer, answer.data["machines"][0]
@@ -48,7 +53,7 @@ def test_an_unused_disk_changes_only_its_own_field_and_note(ask, name):
     assert "; Unused disks: unused0 on local-lvm;" in answer.text
     assert machine == plain | {"unused_disks": ["unused0 on local-lvm"]}
     assert set(answer.data["notes"]) ^ set(before.data["notes"]) == {NOTE}
-    assert "unused" not in before.text.lower()
+    assert not mentions_unused_disks(before)
 
 
 def test_a_long_list_of_unused_disks_is_shortened_but_has_every_storage(ask):
@@ -81,7 +86,7 @@ def test_a_list_with_details_has_each_unused_disk_and_one_note(ask, count, detai
 @pytest.mark.parametrize(("count", "details"), [(11, False), (101, True)])
 def test_a_list_without_details_has_no_unused_disks(ask, count, details):
     answer = ask(*set_vms(count, unused0="local-lvm:old"), tool="list_machines", details=details)
-    assert "unused" not in f"{answer.text} {answer.data}".lower()
+    assert not mentions_unused_disks(answer)
 
 
 def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
@@ -101,7 +106,7 @@ def test_a_long_list_names_the_machines_with_unused_disks_on_each_storage(ask):
     for machine in answer.data["machines"]:
         machine.pop("unused_disks", None)
     assert answer.data["machines"] == before.data["machines"]
-    assert "unused" not in f"{before.text} {before.data}".lower()
+    assert not mentions_unused_disks(before)
 
 
 def test_a_disk_that_another_vm_has_attached_is_unused_only_for_its_owner(ask):
@@ -144,13 +149,13 @@ def test_no_configuration_is_read_from_a_node_that_did_not_list_its_vms(ask):
         tool="list_machines",
         details=True,
     )
-    assert "unused" not in answer.text.lower()
+    assert not mentions_unused_disks(answer)
     assert "Storages are unknown for " in answer.text
 
 
 def test_an_incomplete_configuration_gives_no_unused_disks(ask):
     config = set_config(lock="destroyed", unused0="local-lvm:vm-100-disk-0")
-    assert "unused" not in ask(config, tool="list_machines", details=True).text.lower()
+    assert not mentions_unused_disks(ask(config, tool="list_machines", details=True))
 
 
 @pytest.mark.parametrize("count", [51, 100])

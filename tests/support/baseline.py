@@ -22,6 +22,7 @@ QUOTE_PREFIX = quote_proxmox("").removesuffix('""')
 METRIC = re.compile(
     r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*| \(\d+ cores in .*"
 )
+GUEST_MEMORY = re.compile(r"\n  Guests' memory: .*")  # metrics, which change with any machine
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
 # Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
 DETAIL = re.compile(r"(?!CPU cores|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")
@@ -77,7 +78,7 @@ def split_answer(answer: Answer, details: Details) -> tuple[list[tuple[str, str]
     Each line is a (marker, text) pair. The marker stands for the line's severity or section. Each
     row is a list of cells.
     """
-    text = answer.text.replace(QUOTE_PREFIX, "")
+    text = GUEST_MEMORY.sub("", answer.text.replace(QUOTE_PREFIX, ""))
     if "summary" not in (answer.data or {}):
         return [("ERROR: " if answer.is_error else "", text)], []
     lines, rows = [], []

@@ -89,6 +89,7 @@ MORE_EXAMPLES = [
         error_phrase="is paused",
     ),
     Example("How full is the storage, and are the disks healthy?", "list_storage", {}),
+    Example("Is a thin pool overcommitted?", "list_machines", {"details": True}),
 ]
 
 MAX_LOG_LINES = 40  # enough for a traceback and the power actions after it

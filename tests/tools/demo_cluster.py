@@ -50,6 +50,9 @@ NOTES = {
     106: "<h2>CI runner</h2><p>Start it for a release. It is safe to shut down.</p>",
     108: "Scratch VM for upgrade trials. Nothing depends on it.",
 }
+VM_ID_WITH_DATA_DISK = 105  # that disk is empty, and overcommits the thin pool
+DATA_DISK = "local-lvm:vm-105-disk-1,size=424G"
+DAILY_GROWTH_BY_STORAGE = {"local": 0, "local-lvm": GIB // 2, "nas": 6 * GIB}
 DISK_PRESSURE = {"pressureiosome": 34.0, "pressureiofull": 29.0}  # in percent
 
 
@@ -221,6 +224,8 @@ class DemoCluster(Cluster):
                 self.pve.add_ct(vm_id, guest.name, node=guest.node, config=config)
             else:
                 config |= {"scsi0": volume, "net0": f"virtio={mac},bridge=vmbr0"}
+                if vm_id == VM_ID_WITH_DATA_DISK:
+                    config["scsi1"] = DATA_DISK
                 vm = self.pve.add_vm(vm_id, guest.name, node=guest.node, config=config)
                 if guest.has_guest_tools:
                     vm.config["agent"] = "1"
@@ -252,6 +257,17 @@ class DemoCluster(Cluster):
             {"storage": name} | {option: storage[option] for option in options if option in storage}
             for name, storage in storages.items()
         ]
+        for node in NODES:
+            used = {"local": 14 * GIB, "nas": disks + backups}
+            used["local-lvm"] = compute_used_space("local-lvm", node)
+            for name in DAILY_GROWTH_BY_STORAGE:
+                metrics_at = partial(self._measure_storage, name, used[name])
+                path = f"/nodes/{node}/storage/{name}/rrddata"
+                self.raw[path] = partial(respond_with_rrd_data, metrics_at)
+
+    def _measure_storage(self, name: str, used_now: int, moment: int) -> Row:
+        growth_since = DAILY_GROWTH_BY_STORAGE[name] * (self.now - moment) / DAY
+        return {"total": self.pve.storages[name]["total"], "used": used_now - growth_since}
 
     def _add_history(self) -> None:
         """Add the cluster's past. The events of each node and machine are added in order."""

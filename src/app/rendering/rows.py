@@ -12,7 +12,7 @@ from ...diagnostics.usage.figures import (
     format_usage,
     is_memory_on_node_notable,
 )
-from ...models import Disk, Machine, Node, Period, Storage, share
+from ...models import Disk, GuestMemory, Machine, Node, Period, Storage, share
 from ...reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ...text.formatting import (
     format_bytes,
@@ -20,6 +20,7 @@ from ...text.formatting import (
     format_percent,
     join_present,
     join_truncated,
+    pluralize,
 )
 from ...text.sanitize import quote
 from .usage_columns import format_usage_cells
@@ -34,13 +35,13 @@ SIGNIFICANT_ZFS_CACHE = 0.1  # of a node's memory; its line omits a smaller cach
 
 
 def format_node(node: Node) -> str:
-    """Format a node as one line."""
+    """Format a node as one line, followed by a line on its guests' memory if that is known."""
     memory = (
         node.memory_total and f"memory {_format_used_of_total(node.memory_total, node.memory_used)}"
     )
     if node.zfs_cache and share(node.zfs_cache, node.memory_total) >= SIGNIFICANT_ZFS_CACHE:
         memory = f"{memory} ({format_bytes(node.zfs_cache)} is ZFS cache)"
-    return join_present(
+    row = join_present(
         f"- {node.node}: {node.status}",
         node.online_in_cluster and "not responding although the cluster reports it online",
         node.maintenance and "in HA maintenance",
@@ -51,6 +52,38 @@ def format_node(node: Node) -> str:
         node.uptime and f"up {format_duration(node.uptime)}",
         node.version and f"version {node.version}",
     )
+    return f"{row}\n  {_format_guest_memory(node.guest_memory)}" if node.guest_memory else row
+
+
+def _format_guest_memory(memory: GuestMemory) -> str:
+    sentences = [_format_vm_memory(memory)]
+    if count := memory.running_containers:
+        verb, limits = ("uses", "its limit is") if count == 1 else ("use", "their limits total")
+        sentences.append(
+            f"{pluralize(count, 'running container')} {verb} "
+            f"{format_bytes(memory.running_containers_used)}, and {limits} "
+            f"{format_bytes(memory.running_containers_limits)}"
+        )
+    if memory.ha_guests:
+        sentences.append(
+            f"HA manages {memory.ha_guests:,} of these running guests, with "
+            f"{format_bytes(memory.ha_guests_memory)} (VMs as configured, containers as used)"
+        )
+    return f"Guests' memory: {join_present(*sentences, separator='. ')}."
+
+
+def _format_vm_memory(memory: GuestMemory) -> str:
+    """Example: 8.0 GiB configured for 2 running VMs (4 vCPUs), and 2.0 GiB for 1 stopped VM."""
+    stopped_size = format_bytes(memory.stopped_vms_configured)
+    stopped_vms = pluralize(memory.stopped_vms, "stopped VM")
+    if not memory.running_vms:
+        return f"{stopped_size} configured for {stopped_vms}" if memory.stopped_vms else ""
+    text = (
+        f"{format_bytes(memory.running_vms_configured)} configured for "
+        f"{pluralize(memory.running_vms, 'running VM')} "
+        f"({pluralize(memory.running_vms_vcpus, 'vCPU')})"
+    )
+    return f"{text}, and {stopped_size} for {stopped_vms}" if memory.stopped_vms else text
 
 
 def format_machine_table(

@@ -181,7 +181,8 @@ def _fetch_forecast(
         return Forecast(_add_trend(storage, "irregular", week))
     if storage.fullness >= TREND_MIN_USAGE_RATIO and _needs_forecast(storage, storages):
         return Forecast(_add_trend(storage, classify_usage_trend(week), week))
-    return Forecast(storage)
+    # The trends' tolerances are shares of the size, within which a small usage can triple.
+    return Forecast(replace(storage, past_usage=summarize_past_usage(week)) if week else storage)
 
 
 def _fetch_relevant_sharers(

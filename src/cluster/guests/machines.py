@@ -15,7 +15,8 @@ from dataclasses import replace
 from ...models import KINDS, Machine, RunningTask
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import RESOURCES, ResourceRow
+from ...transport.endpoints import PERMISSIONS, RESOURCES, ResourceRow
+from ...transport.permissions import can_audit_all_guests
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
 from ..history.boots import probe_booting
@@ -78,6 +79,13 @@ def fetch_machines(
         is_node_offline = vm_id not in live_rows and resource["node"] not in reader.online
         machines.append(parse_machine(live_rows.get(vm_id), resource, is_node_offline))
     return machines
+
+
+def probe_sees_all_guests(reader: ClusterReader) -> bool:
+    """Whether `fetch_machines` is known to return every guest of the cluster."""
+    return can_audit_all_guests(reader.fetch_dict(PERMISSIONS)) and not reader.fetch_error(
+        RESOURCES
+    )
 
 
 def _fetch_lists_unless_confirmed(

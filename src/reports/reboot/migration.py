@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
+from ...cluster.nodes.ha_rules import fetch_ha_targets
 from ...cluster.nodes.load import (
     NodeResource,
     fetch_current_usage,
@@ -68,31 +69,43 @@ def _probe_can_move(reboot: Reboot, machine: Machine) -> bool:
 
 
 def _explain_lack_of_memory(reboot: Reboot, moving: list[Machine]) -> list[str]:
-    """Warn if the `moving` machines are known to use more memory than all targets can provide.
+    """Warn if the `moving` machines are known to use more memory than their targets can provide.
 
     HA ranks the nodes, but rejects none for lack of memory (`select_service_node` in
-    pve-ha-manager). Placement is not modelled, so the machines may not fit even without a warning.
+    pve-ha-manager). All targets are compared with all machines, and each set of nodes that HA's
+    rules leave for a machine is compared with the machines that are confined to it. Placement
+    within a set is not modelled, so the machines may not fit even without a warning.
     If a VM's memory on its node is unknown, as on Proxmox VE 8, the guest's figure is a minimum.
     """
     reader = reboot.reader
     measured = fetch_measured_memory(reader, {machine.vm_id for machine in moving})
     usage = fetch_guest_memory(reader) | measured
-    targets = fetch_node_memory(reader, reboot.targets & reader.reporting).values()
-    if len(targets) < len(reboot.targets) or any(target.zfs_cache is None for target in targets):
-        return []
-    needed = sum(usage.get(machine.vm_id, 0) for machine in moving)
-    free = sum(target.free for target in targets)
-    if needed <= free + sum(target.zfs_cache or 0 for target in targets):
-        return []
-    names = join_truncated(sorted(reboot.targets))
-    is_exact = all(machine.vm_id in measured for machine in moving)
-    amount = format_bytes(needed) if is_exact else f"at least {format_bytes(needed)}"
-    text = (
-        f"{names} can run out of memory: the machines that HA would migrate use "
-        f"{amount}, but {inflect(targets, 'that node has', 'those nodes have')} only "
+    memory_by_node = fetch_node_memory(reader, reboot.targets & reader.reporting)
+    machines_by_targets = group_by(
+        moving, lambda m: frozenset(fetch_ha_targets(reader, m, reboot.targets, reboot.machines))
+    )
+    risks = []
+    for nodes in dict.fromkeys([frozenset(reboot.targets), *machines_by_targets]):
+        targets = [memory_by_node[node] for node in nodes & memory_by_node.keys()]
+        if len(targets) < len(nodes) or any(target.zfs_cache is None for target in targets):
+            continue
+        groups = (group for allowed, group in machines_by_targets.items() if allowed <= nodes)
+        vm_ids = {machine.vm_id for group in groups for machine in group}
+        needed = sum(usage.get(vm_id, 0) for vm_id in vm_ids)
+        free = sum(target.free for target in targets)
+        if needed > free + sum(target.zfs_cache or 0 for target in targets):
+            amount = f"{'' if vm_ids <= measured.keys() else 'at least '}{format_bytes(needed)}"
+            risks.append(_describe_lack_of_memory(reboot, nodes, amount, free))
+    return risks
+
+
+def _describe_lack_of_memory(reboot: Reboot, nodes: frozenset[str], amount: str, free: int) -> str:
+    action = "HA would migrate" if nodes == reboot.targets else "HA's rules would send there"
+    return (
+        f"{join_truncated(sorted(nodes))} can run out of memory: the machines that {action} use "
+        f"{amount}, but {inflect(nodes, 'that node has', 'those nodes have')} only "
         f"{format_bytes(free)} free in total. HA migrates machines even if memory is short."
     )
-    return [text]
 
 
 def _explain_memory(reboot: Reboot, tied: list[Machine]) -> str:

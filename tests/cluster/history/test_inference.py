@@ -5,6 +5,7 @@ Times are given in seconds after START (18:00 UTC). The tools are called about a
 
 import pytest
 
+from tests.support.baseline import GUEST_MEMORY
 from tests.support.events import (
     ALICE,
     FOUR_AM,
@@ -215,7 +216,7 @@ def test_a_backup_whose_log_is_complete_is_not_running(ask):
     text = ask(stale, since="2d").text + ask(stale).text
     assert "Wed 12:00" in text
     assert "stuck" not in text
-    assert "running" not in text
+    assert "running" not in GUEST_MEMORY.sub("", text)
 
 
 def test_a_backup_that_waits_for_the_lock_is_not_running(ask):

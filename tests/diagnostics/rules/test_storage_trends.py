@@ -11,6 +11,7 @@ from tests.support.storage_series import (
     GIB,
     STATE,
     STEPS,
+    build_rows,
     count_nights,
     find_storage,
     list_space_problems,
@@ -174,3 +175,28 @@ def test_usage_is_falling_only_if_it_has_not_grown_since(list_storage, nights, t
         return 95 if age > 5 * DAY else 70 - 8 * min(count_nights(age), nights)
 
     assert text in find_row(list_storage(used_at))
+
+
+@pytest.mark.parametrize(
+    ("used_at", "text"),
+    [
+        (lambda _: 10, "usage was 10% a week ago;"),
+        (lambda age: 1.2 if age < 3 * DAY else 0.4, "usage was 0% a week ago;"),
+        (lambda age: 30 if age < 3 * DAY else 10, "usage was 10% a week ago;"),
+    ],
+    ids=["level", "small and tripled", "one copy"],
+)
+def test_a_storage_under_half_full_has_its_past_usage_and_no_trend(list_storage, used_at, text):
+    answer = list_storage(used_at)
+    storage = find_storage(answer, "local-lvm")
+    assert text in find_row(answer)
+    assert storage["past_usage"]["used"] == pytest.approx(used_at(WEEK) * GIB)
+    assert storage["usage_trend"] is None
+    assert not list_space_problems(answer)
+
+
+def test_under_a_day_of_data_gives_no_past_usage(list_storage):
+    rows = build_rows(lambda _: (100, 10), HOUR // 2, days=1)[4:]
+    answer = list_storage(lambda _: 10, set_response(MONTH_PATH.replace("month", "week"), rows))
+    assert find_storage(answer, "local-lvm")["past_usage"] is None
+    assert "usage" not in find_row(answer)

@@ -1,0 +1,134 @@
+"""Test the total size of the guests' disks on each storage."""
+
+import pytest
+
+from src.reports.storage_totals import COVERAGE_NOTE
+from tests.support.faults import PVE3_OFFLINE
+from tests.support.overrides import NODES, set_machine, set_resource, set_response
+from tests.support.periods import list_section
+
+GIB = 1 << 30
+THIN = 'Storage "thin" (lvmthin) on pve2: the disks of all its guests are configured with '
+NAS = 'Storage "nas" (nfs) shared by pve1, pve2, pve3: the disks of all its guests are configured '
+NO_TOTAL = "These storages have no total, because some of their disks or sizes may be unknown: "
+# The guests of pve2.
+RUNNING_VM = "/nodes/pve2/qemu/300/config?current=1"
+STOPPED_VM = "/nodes/pve2/qemu/301/config"
+CONTAINER = "/nodes/pve2/lxc/310/config"
+
+
+def add_storage(name, node, kind, **fields):
+    row = {"type": "storage", "storage": name, "node": node, "plugintype": kind}
+    row |= {"status": "available", "content": "images,rootdir", "maxdisk": 16 * GIB, "disk": GIB}
+    return set_resource(f"storage/{node}/{name}", **row | fields)
+
+
+CLUSTER = (
+    add_storage("thin", "pve2", "lvmthin"),
+    *(add_storage("nas", node, "nfs", shared=1) for node in NODES),
+    set_response(RUNNING_VM, {"scsi0": "thin:vm-300-disk-0,size=4G"}),
+    set_response(STOPPED_VM, {"scsi0": "nas:301/vm-301-disk-0.raw,size=4G"}),
+    set_response(CONTAINER, {"rootfs": "thin:vm-310-disk-0,size=8G"}),
+)
+
+
+@pytest.fixture
+def list_totals(ask):
+    def list_totals(*overrides, **arguments):
+        answer = ask(*CLUSTER, *overrides, tool="list_machines", **{"details": True} | arguments)
+        lines = list_section(answer, "Disk sizes by storage")
+        assert set(lines) <= set(answer.data["notes"])
+        return lines
+
+    return list_totals
+
+
+def test_every_attached_disk_and_mount_point_counts(list_totals):
+    vm = {
+        "scsi0": "thin:vm-300-disk-0,size=4G",
+        "virtio1": "thin:vm-300-disk-1,backup=0,size=90G",
+        "scsi2": "/dev/disk/by-id/ata-DISK,size=2T",
+        "unused0": "thin:vm-300-disk-2",
+        "ide0": "thin:vm-300-cloudinit,media=cdrom,size=1G",
+        "ide2": "nas:iso/debian.iso,media=cdrom,size=1G",
+    }
+    container = {
+        "rootfs": "thin:vm-310-disk-0,size=8G",
+        "mp0": "thin:vm-310-disk-1,mp=/data,size=10G",
+        "mp1": "/srv/media,mp=/media",
+    }
+    lines = list_totals(set_response(RUNNING_VM, vm), set_response(CONTAINER, container))
+    assert lines[-3:] == [
+        f"{NAS}with 4.0 GiB, which is 25% of its 16.0 GiB.",
+        f"{THIN}112.0 GiB, which is 700% of its 16.0 GiB.",
+        COVERAGE_NOTE,
+    ]
+
+
+def test_a_template_counts(list_totals):
+    assert list_totals(set_machine("qemu/301", template=1)) == list_totals()
+
+
+def test_a_volume_of_two_guests_counts_once(list_totals):
+    disk = {"scsi0": "nas:301/vm-301-disk-0.raw,size=4G"}
+    lines = list_totals(set_response("/nodes/pve1/qemu/101/config", disk))
+    assert f"{NAS}with 4.0 GiB, which is 25% of its 16.0 GiB." in lines
+
+
+def test_local_storages_of_one_name_have_their_own_totals(list_totals):
+    disk = set_response("/nodes/pve1/qemu/101/config", {"scsi0": "thin:vm-300-disk-0,size=1G"})
+    lines = list_totals(add_storage("thin", "pve1", "lvmthin"), disk)
+    assert f"{THIN.replace('pve2', 'pve1')}1.0 GiB, which is 6% of its 16.0 GiB." in lines
+    assert f"{THIN}12.0 GiB, which is 75% of its 16.0 GiB." in lines
+
+
+def test_thick_lvm_is_not_mentioned(list_totals):
+    assert "shared-lvm" not in " ".join(list_totals() + list_totals(PVE3_OFFLINE))
+
+
+def test_a_storage_of_unknown_size_has_no_percentage(list_totals):
+    assert f"{THIN}12.0 GiB." in list_totals(set_resource("storage/pve2/thin", status="unknown"))
+
+
+def test_a_list_for_one_node_has_only_its_local_storages(list_totals):
+    expected = [f"{THIN}12.0 GiB, which is 75% of its 16.0 GiB.", COVERAGE_NOTE]
+    assert list_totals(node="pve2") == expected
+
+
+@pytest.mark.parametrize("filters", [{"name": "300"}, {"status": "stopped"}, {"name": "nothing"}])
+def test_nothing_is_said_if_a_filter_hides_a_guest(list_totals, filters):
+    assert list_totals(**filters) == []
+
+
+def test_the_totals_need_the_argument_details(list_totals):
+    assert list_totals(node="pve2", details=False) == []
+
+
+def test_an_offline_guest_costs_the_totals_of_the_storages_that_it_can_use(list_totals):
+    lines = list_totals(PVE3_OFFLINE)
+    assert f"{THIN}12.0 GiB, which is 75% of its 16.0 GiB." in lines
+    assert lines[-1] == f'{NO_TOTAL}"local" on pve3; "nas".'
+    assert not any(line.startswith(NAS) for line in lines)
+
+
+INCOMPLETE = {
+    "unreadable": set_response(STOPPED_VM, None, 500, "got timeout"),
+    "being restored": set_response(STOPPED_VM, {"lock": "create"}),
+    "being restored, with an older configuration": set_machine("qemu/301", lock="create"),
+    "a volume without a size": set_response(STOPPED_VM, {"scsi0": "thin:vm-301-disk-0"}),
+    "a volume without a limit": set_response(CONTAINER, {"rootfs": "thin:subvol-310,size=0T"}),
+    "hidden guests": set_response("/access/permissions", {"/pool/lab": {"VM.Audit": 1}}),
+    "unknown permissions": set_response("/access/permissions", None, 500, "got timeout"),
+}
+
+
+@pytest.mark.parametrize("case", INCOMPLETE)
+def test_one_line_names_the_storages_without_a_total(list_totals, case):
+    (line,) = list_totals(INCOMPLETE[case], node="pve2")
+    assert line.startswith(NO_TOTAL)
+    assert line.endswith('"thin" on pve2.')
+
+
+def test_a_storage_that_is_not_listed_has_no_total(list_totals):
+    disk = set_response(STOPPED_VM, {"scsi0": "gone:vm-301-disk-0,size=4G"})
+    assert list_totals(disk, node="pve2")[-1] == f'{NO_TOTAL}"gone" on pve2.'
