@@ -38,7 +38,7 @@ def test_the_history_quotes_the_warning_of_the_last_start(ask):
 def test_a_vm_that_was_killed_is_not_said_to_have_shut_down(monkeypatch):
     answer = replay_state(monkeypatch, REBOOTED)
     assert (
-        'VM 103 (legacy) was killed during its shutdown at 08:11: "VM still running - '
+        'VM 103 (legacy) was killed during its shutdown at 08:12: "VM still running - '
         'terminating now with SIGTERM".'
     ) in list_section(answer, "History")
     assert "shut down by" not in answer.text
@@ -57,7 +57,7 @@ def test_longer_lists_do_not_read_the_logs_of_shutdowns(monkeypatch):
 
 def test_the_overview_of_a_period_names_the_vm_that_its_host_killed(monkeypatch):
     answer = replay_state(monkeypatch, REBOOTED, tool="list_infrastructure", since="3h")
-    kill = f'VM 103 (legacy) was killed during its shutdown at 07:53: "{KILL_LINE}".'
+    kill = f'VM 103 (legacy) was killed during its shutdown at 07:57: "{KILL_LINE}".'
     assert kill in answer.text
     assert list_kills(answer) == [kill]  # the second kill, at 08:11, came after less than 60 s
     assert KILL_GAP not in answer.text
@@ -85,7 +85,7 @@ def test_other_shutdowns_get_no_remark_in_a_period(ask, state):
     assert "killed" not in ask(SHUTDOWNS_WITHOUT_REMARK[state], since="3h", until="30m").text
 
 
-@pytest.mark.parametrize(("count", "first"), [(10, "18:00"), (11, "18:05")])
+@pytest.mark.parametrize(("count", "first"), [(10, "18:01"), (11, "18:06")])
 def test_only_the_ten_longest_shutdowns_are_read(ask, count, first):
     shortest = add_shutdown(seconds=60, node="pve2")
     others = (add_shutdown(n * 300, seconds=60 + n) for n in range(1, count))
@@ -125,7 +125,7 @@ def test_the_kills_do_not_replace_the_notes_of_the_timeline(ask):
 
 @pytest.mark.parametrize(
     ("period", "times"),
-    [({}, []), ({"since": "3h"}, ["18:00"]), ({"since": "18:05"}, ["18:10"])],
+    [({}, []), ({"since": "3h"}, ["18:03"]), ({"since": "18:05"}, ["18:11"])],
 )
 def test_a_lookup_also_reads_the_longest_shutdown_of_its_period(ask, period, times):
     shutdowns = add_shutdown(), add_shutdown(600, 90), add_shutdown(1200, 5, log=["TASK OK"])

@@ -17,7 +17,9 @@ from ..tasks.logs import build_log_endpoint
 from ..tasks.task import Task, parse_log_lines
 from ..tasks.task_lists import TaskHistory
 from .failovers import fetch_node_left_after_stop, fetch_node_lost_before
-from .runs import fetch_runs
+from .lifetimes import get_lifetime
+from .runs import Run, fetch_runs
+from .stops import MAX_LATE_SHUTDOWN, SHUTDOWN_TIMEOUT_STATUSES
 
 MAX_CHECKED_STARTS = 4  # per machine, besides the oldest, whose log stands for those between
 
@@ -47,9 +49,20 @@ def _fetch_candidates(
     for run in fetch_runs(history, machine):
         if run.start_task and run.start_task.overlaps(start, end):
             lost_node = run.lost_node or fetch_node_lost_before(history, machine, previous, run)
-            if lost_node:
+            if lost_node and not (
+                previous and _follows_late_reboot(history, machine, previous, run)
+            ):
                 yield HaStart(machine, run.start_task, "" if lost_node == run.node else lost_node)
         previous = run
+
+
+def _follows_late_reboot(history: TaskHistory, machine: Machine, previous: Run, run: Run) -> bool:
+    """Whether a start may complete a reboot that the guest obeyed after its task had timed out."""
+    since = max(previous.start, run.start - MAX_LATE_SHUTDOWN)
+    return previous.node == run.node and any(
+        task.status in SHUTDOWN_TIMEOUT_STATUSES and since <= task.end_time <= run.start
+        for task in get_lifetime(history, machine).reboots
+    )
 
 
 def fetch_starts_after_shutdowns(

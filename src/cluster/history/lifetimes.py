@@ -7,6 +7,7 @@ data are all filed under the ID.
 import math
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import takewhile
 
 from ...models import Machine
 from ...text.times import MINUTE
@@ -106,15 +107,17 @@ class Lifetime:
 
     @cached_property
     def request_by_task(self) -> dict[Task, Task]:
-        """The request to HA that each task carried out."""
+        """The request to HA that each task carried out, if that is known."""
         requests = {}
         open_requests = {}
-        for task in self.tasks:
+        for position, task in enumerate(self.tasks):
             if task.type.startswith("ha") and task.succeeded:
                 open_requests[task.type] = task
             elif open_requests and task.is_by_root and task not in self.migration_by_step:
                 request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
-                if request and task.start_time - request.end_time <= MAX_HA_DELAY:
+                if not request or task.start_time - request.end_time > MAX_HA_DELAY:
+                    continue
+                if request.type != "hastop" or _is_stop_request_certain(self.tasks[:position]):
                     requests[task] = request
         return requests
 
@@ -122,6 +125,18 @@ class Lifetime:
     def current_tasks(self) -> list[Task]:
         """The tasks since `origin`, including the steps of migrations."""
         return self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
+
+
+def _is_stop_request_certain(earlier_tasks: list[Task]) -> bool:
+    """Whether HA's stop after these tasks is known to be on behalf of the last user who asked.
+
+    HA discards a request while it handles another, although both tasks end with OK. After a failed
+    shutdown, it stops the guest because its state was set to disabled, which leaves no task.
+    """
+    tasks = list(takewhile(lambda task: task.type not in START_TYPES, reversed(earlier_tasks)))
+    users = {task.user for task in tasks if task.type == "hastop" and task.succeeded}
+    has_failed = any(t.type in SHUTDOWN_TYPES and t.is_by_root and t.failed for t in tasks)
+    return len(users) <= 1 and not has_failed
 
 
 @once_per_call

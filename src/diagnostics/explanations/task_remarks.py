@@ -67,14 +67,14 @@ def explain_tasks(reader: ClusterReader, machines_by_task: dict[Task, Machine]) 
     """Quote what matters in the logs of the tasks from `find_tasks_to_explain`."""
     reader.prefetch(*map(_build_endpoint, machines_by_task))
     for task, machine in machines_by_task.items():
-        when = reader.fetch_time_formatter().format_moment(task.start_time)
         if task.type != "qmshutdown":
+            when = reader.fetch_time_formatter().format_moment(task.start_time)
             warning = parse_failure_reason(
                 str(task.status), reader.fetch_list(_build_endpoint(task))
             )
             yield f"The start of {machine.short} {when} logged a warning: {quote(warning)}."
         elif line := fetch_kill_line(reader, task):
-            yield _describe_kill(machine.short, when, line)
+            yield _explain_kill(reader, machine.short, task, line)
 
 
 def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -> Iterator[str]:
@@ -90,14 +90,13 @@ def explain_kills(history: TaskHistory, machines: list[Machine], period: Span) -
             f"{pluralize(len(unread), 'shutdown')} of {MIN_SECONDS_BEFORE_KILL} s or more; look "
             f'for "terminating now" in the shutdown logs in the Task History of {nodes}',
         )
-    longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.start_time)
+    longest = sorted(shutdowns[:MAX_SHUTDOWN_LOGS], key=lambda task: task.end_time)
     reader.prefetch(*map(_build_endpoint, longest))
     for task in longest:
         if error := reader.fetch_error(_build_endpoint(task)):
             reader.gaps.add(KILL_GAP_LABEL, error, task.node)
         elif line := fetch_kill_line(reader, task):
-            when = reader.fetch_time_formatter().format_moment(task.start_time)
-            yield _describe_kill(_format_vm(history, machines, task), when, line)
+            yield _explain_kill(reader, _format_vm(history, machines, task), task, line)
 
 
 def _list_long_shutdowns(history: TaskHistory, period: Span) -> list[Task]:
@@ -132,7 +131,8 @@ def _format_vm(history: TaskHistory, machines: list[Machine], task: Task) -> str
     return f"VM {task.vm_id}"
 
 
-def _describe_kill(vm: str, when: str, line: str) -> str:
+def _explain_kill(reader: ClusterReader, vm: str, shutdown: Task, line: str) -> str:
+    when = reader.fetch_time_formatter().format_moment(shutdown.end_time)
     return f"{vm} was killed during its shutdown {when}: {quote(line)}."
 
 

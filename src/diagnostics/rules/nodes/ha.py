@@ -3,8 +3,10 @@
 from collections.abc import Iterable, Iterator
 
 from ....cluster.history.boots import probe_booting, probe_shutting_down
+from ....cluster.history.stops import fetch_last_stops
 from ....cluster.nodes.nodes import fetch_nodes_in_maintenance, probe_unreachable
 from ....cluster.nodes.stale_replicas import fetch_stale_replicas
+from ....models import Machine
 from ....text.formatting import (
     format_command_advice,
     format_duration,
@@ -14,6 +16,7 @@ from ....text.formatting import (
 )
 from ....text.names import join_machine_labels
 from ....text.sanitize import quote, sanitize
+from ....text.times import MINUTE
 from ....transport.endpoints import HA_STATUS, HaStatusRow
 from ....transport.quorum import OLD_TIMESTAMP_MARKER
 from ....transport.reader import ClusterReader
@@ -25,6 +28,7 @@ from ..base import Finding, Rule, RuleContext, Severity, Topic
 # HA's daemons write a timestamp every 10 s. An old one means a dead daemon or a late clock.
 TIME_DRIFT_MARKER = "time drift"  # in a daemon's status from a difference of 2 s
 SIGNIFICANT_CLOCK_LAG = 20  # seconds by which a clock must be late to look like a dead daemon
+MAX_RESTART_WAIT = 5 * MINUTE  # HA usually starts a guest that has stopped within 20 s
 
 
 def check_ha(context: RuleContext) -> Iterator[Finding]:
@@ -47,6 +51,7 @@ def check_ha(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, text)
     problems = [
         *_check_starting_machines(context, services),
+        *_check_machines_left_off(context, services),
         *_check_maintenance(context, reader.online),
     ]
     yield from problems
@@ -64,15 +69,48 @@ def _check_starting_machines(
     context: RuleContext, services: list[HaStatusRow]
 ) -> Iterator[Finding]:
     """Report the machines that HA has yet to start, as while an LRM waits for its lock."""
-    starting_ids = {_parse_vm_id(row) for row in services if row.get("state") == "starting"}
-    if waiting := [
-        machine
-        for machine in context.fetch_machines()
-        if machine.vm_id in starting_ids and machine.status == "stopped" and not machine.task
-    ]:
+    if waiting := _fetch_idle_stopped_machines(context, services, "starting"):
         verb = inflect(waiting, "it is", "they are")
         text = f"HA wants {join_machine_labels(waiting)} running, but {verb} stopped"
         yield Finding(Severity.WARNING, f"{text} (HA state starting). See Datacenter > HA.")
+
+
+def _check_machines_left_off(
+    context: RuleContext, services: list[HaStatusRow]
+) -> Iterator[Finding]:
+    """Report the machines that stay off although HA's state is "started".
+
+    That state remains after a crash or a VM's reboot, while the start waits for a worker.
+    """
+    reader = context.reader
+    history = context.fetch_history()
+    since = reader.now - MAX_RESTART_WAIT
+    stopped = [
+        machine
+        for machine in _fetch_idle_stopped_machines(context, services, "started")
+        if reader.fetch_boot_time(machine.node) <= since
+        if not probe_shutting_down(history, machine.node)
+    ]
+    stops = (stop.outdated or stop for stop in fetch_last_stops(history, stopped, ["hour", "day"]))
+    if waiting := [stop.machine for stop in stops if (stop.time or stop.bounds[1]) <= since]:
+        text = (
+            f"HA wants {join_machine_labels(waiting)} running, but has not started "
+            f"{inflect(waiting, 'it', 'them')} after {format_duration(MAX_RESTART_WAIT)} or more. "
+            "HA's workers may be busy, as with slow shutdowns. See Datacenter > HA."
+        )
+        yield Finding(Severity.WARNING, text)
+
+
+def _fetch_idle_stopped_machines(
+    context: RuleContext, services: list[HaStatusRow], state: str
+) -> list[Machine]:
+    """Return the stopped machines that have no running task, and this state in HA's status."""
+    vm_ids = {_parse_vm_id(row) for row in services if row.get("state") == state}
+    return [
+        machine
+        for machine in context.fetch_machines()
+        if machine.vm_id in vm_ids and machine.status == "stopped" and not machine.task
+    ]
 
 
 def _check_maintenance(context: RuleContext, online: Iterable[str]) -> Iterator[Finding]:
