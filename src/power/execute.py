@@ -34,7 +34,7 @@ from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
 from .next_start import refuse_if_start_would_fail
 from .overlap import PowerCall
-from .preflight import refuse_if_busy, refuse_if_impossible
+from .preflight import refuse_if_busy, refuse_if_ha_is_stopping, refuse_if_impossible
 from .request import (
     ACTION_BY_TASK_TYPE,
     TASK_TYPES_WITH_FOLLOW_UP,
@@ -48,6 +48,7 @@ from .timeouts import fetch_timeout
 from .wait import wait_for_outcome
 
 CHECK_TIMEOUT = 3.0  # seconds for the checks whose result may stay unknown
+MAX_AGE_OF_LIVE_STATE = 1.0  # seconds; after slower checks, it is read again before the POST
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
 # The node, the process and its start, the time, and then the task's type, ID and user.
@@ -115,9 +116,7 @@ def _prepare_request(
         request = PowerRequest(call.action, fetch_machine(api, vm_id, node), ClusterReader(api))
         call.join(request)
         if not request.was_in_progress:
-            _check_live_state(request)
-            if request.must_be_sent and request.action in ("shutdown", "reboot"):
-                _check_configuration(request)
+            _run_checks(request)
             if request.must_be_sent and cancelled and cancelled():
                 raise ProxmoxError(f"The {request} was cancelled")
             if request.must_be_sent and api.deadline - time.monotonic() < MIN_SECONDS_FOR_POST:
@@ -137,10 +136,22 @@ def _reword(error: ProxmoxError, cause: str, advice: str, lost: bool) -> Proxmox
     )
 
 
+def _run_checks(request: PowerRequest) -> None:
+    """Complete the request. Raises ProxmoxError if the action cannot work."""
+    _check_live_state(request)
+    checked_at = time.monotonic()
+    if request.must_be_sent:
+        refuse_if_impossible(request)
+    if request.must_be_sent and request.action in ("shutdown", "reboot"):
+        _check_configuration(request)
+    if request.must_be_sent and time.monotonic() - checked_at > MAX_AGE_OF_LIVE_STATE:
+        _check_live_state(request)  # somebody else may have begun an action meanwhile
+
+
 def _check_live_state(request: PowerRequest) -> None:
     """Update the request with the machine's live state, and with any task for the same action.
 
-    Raises ProxmoxError if the action cannot work.
+    Raises ProxmoxError if a conflicting action is in progress.
     """
     api = request.reader.api
     status = fetch_live_status(api, request.before)
@@ -159,8 +170,8 @@ def _check_live_state(request: PowerRequest) -> None:
             request.was_in_progress = True
         else:
             refuse_if_busy(request, ACTION_BY_TASK_TYPE[task.type])
-    if request.must_be_sent:
-        refuse_if_impossible(request)
+    if not request.was_in_progress:
+        refuse_if_ha_is_stopping(request)
 
 
 def _check_configuration(request: PowerRequest) -> None:

@@ -36,10 +36,11 @@ def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> 
     """Raise ProxmoxError if the next start needs a storage or a disk that its node lacks."""
     machine = request.before
     rows = request.reader.peek(build_pending_changes_endpoint(machine)) or []
-    if any(row.get("key") == "hookscript" for row in rows):
-        return  # the script may provide what is missing
     config = parse_config_of_next_start(rows)
-    causes = _explain_storages(reader, request, config) or _explain_disks(reader, machine, config)
+    causes = _explain_storages(reader, request, config)
+    # A hookscript may provide a disk, but runs only after Proxmox has checked the storages.
+    if not (causes or any(row.get("key") == "hookscript" for row in rows)):
+        causes = _explain_disks(reader, machine, config)
     if not causes:
         return
     problems, fixes = zip(*causes, strict=True)

@@ -21,8 +21,8 @@ from ..models import BROKEN, Action, Machine, ProxmoxError
 from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
-from .advice import HA_ERROR_ADVICE, advise_forced_stop
-from .request import ACTION_BY_TASK_TYPE, PowerRequest, format_action
+from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop
+from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
 def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
@@ -40,6 +40,16 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     raise ProxmoxError(
         f"A {format_action(active_action)} of {machine.label} was already in progress"
     )
+
+
+def refuse_if_ha_is_stopping(request: PowerRequest) -> None:
+    """Raise ProxmoxError to refuse the start or reboot of a running guest that HA is stopping."""
+    machine = request.before
+    if request.target_status == machine.status == "running" and machine.ha in HA_STOPPING_STATES:
+        raise ProxmoxError(
+            f"{machine.label} is still running, but HA is stopping it (HA state {machine.ha})",
+            f"{BUSY_HA_NOTE} If the machine should run, call start_machine once it is off.",
+        )
 
 
 def build_ha_reboot_error(machine: Machine) -> ProxmoxError:
@@ -124,8 +134,6 @@ def _refuse_if_blocked_by_ha(request: PowerRequest) -> None:
         raise ProxmoxError(f"{machine.label} is in HA state error", HA_ERROR_ADVICE)
     if request.action == "reboot" and machine.ha in ("migrate", "relocate"):
         raise ProxmoxError(f"HA is moving {machine.label} to another node")
-    if request.action == "reboot" and machine.ha == "request_stop":
-        refuse_if_busy(request, "shutdown")  # it has no task while it waits for a worker
     is_rebooting = any(
         task.is_running and ACTION_BY_TASK_TYPE.get(task.type) == "reboot"
         for task in request.earlier_tasks

@@ -31,6 +31,7 @@ from .request import TASK_TYPES_WITH_FOLLOW_UP, PowerRequest, fetch_machine, fet
 
 LOOKUP_TIMEOUT = 1.0
 GUEST_SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown", "qmreboot")  # these end when the guest is off
+VM_STOP_TYPES = ("qmstop", "qmshutdown")
 
 
 class TaskStatus(TypedDict, total=False):
@@ -195,6 +196,16 @@ def may_still_succeed(request: PowerRequest, progress: Progress, is_reached: boo
     # HA tries again, unless it has given up or takes a hanging process for a running machine.
     machine = progress.machine
     return machine.managed and machine.ha != "error" and not is_reached
+
+
+def was_started_again(request: PowerRequest, previous: Progress, progress: Progress) -> bool:
+    """Whether a VM has a new process after the task that was to stop it has ended with success.
+
+    The task must have ended in the `previous` round, or the status could be older than its end.
+    """
+    uptime = progress.machine.uptime
+    has_stopped = request.task_type in VM_STOP_TYPES and is_success(previous.exit_status or "")
+    return has_stopped and uptime is not None and uptime < (request.before.uptime or 0)
 
 
 def find_guest_shutdown(request: PowerRequest, progress: Progress) -> Task | None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from ..cluster.backups.guest_names import fetch_names
 from ..cluster.nodes.ha_rules import INACTIVE_HA_STATES
 from ..cluster.parsing import GuestStatus, parse_machine
-from ..cluster.tasks.task import Task
+from ..cluster.tasks.task import Task, parse_task_type
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.machines import (
     build_isolated_node_error,
@@ -34,6 +34,9 @@ ACTION_BY_TASK_TYPE |= {"hastart": "start", "hastop": "shutdown"}
 # These tasks end before their action is complete: a VM's reboot task when the guest is down, and
 # an HA task when the request is queued.
 TASK_TYPES_WITH_FOLLOW_UP = ("qmreboot", "hastart", "hastop")
+# In these states, HA shuts a running guest down, and discards further requests to stop it. The
+# shutdown has no task while it waits for a worker. A disabled guest has the state "stopped" too.
+HA_STOPPING_STATES = ("request_stop", "stopped")
 
 
 @dataclass
@@ -71,7 +74,7 @@ class PowerRequest:
     @property
     def task_type(self) -> str:
         """The type of the task that carries out the action. Example: qmstart."""
-        return self.task.split(":")[5]
+        return parse_task_type(self.task)
 
     @property
     def must_be_sent(self) -> bool:

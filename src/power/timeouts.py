@@ -4,8 +4,8 @@ Proxmox's default is 60 s. After that, HA cuts a VM's power, a container's reboo
 VM's reboot cancels the restart. A longer timeout has a price, because it also holds up a forced
 stop: HA discards one during its shutdown, and a reboot holds the guest's lock.
 
-A timeout in the request replaces `down=` in the guest's option `startup`, even a longer one. If the
-configuration cannot be read, the request can therefore shorten the time that a VM's reboot gets.
+A timeout in the request replaces `down=` in the guest's option `startup`, even a longer one. A VM
+whose configuration cannot be read therefore gets 30 minutes, which shortens only a longer `down=`.
 """
 
 from ..cluster.guests.config import build_config_endpoint, fetch_config
@@ -33,14 +33,10 @@ def fetch_timeout(reader: ClusterReader, request: PowerRequest) -> int | None:
     if machine.type == "qemu" and _probe_frozen(reader, request):
         return None  # such a VM is the most likely to need a forced stop
     config = fetch_config(reader, machine)
-    timeout = GUEST_TIMEOUT
-    if (
-        request.action == "shutdown"
-        and machine.type == "qemu"
-        and (not config or config.is_windows)
-    ):
-        timeout = WINDOWS_TIMEOUT
-    return max(timeout, config.shutdown_timeout if config else 0)
+    if not config:
+        return WINDOWS_TIMEOUT if machine.type == "qemu" else GUEST_TIMEOUT
+    is_windows_stop = request.action == "shutdown" and config.is_windows
+    return max(WINDOWS_TIMEOUT if is_windows_stop else GUEST_TIMEOUT, config.shutdown_timeout)
 
 
 def _needs_longer_timeout(request: PowerRequest) -> bool:

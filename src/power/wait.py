@@ -4,7 +4,7 @@ import time
 
 from ..models import PowerResult
 from ..transport.deadlines import POWER_TIMEOUT
-from .outcome import explain_failure, explain_success, explain_unfinished
+from .outcome import build_restart_error, explain_failure, explain_success, explain_unfinished
 from .progress import (
     Failure,
     Progress,
@@ -12,6 +12,7 @@ from .progress import (
     find_failure,
     is_confirmed,
     may_still_succeed,
+    was_started_again,
 )
 from .request import PowerRequest
 
@@ -35,13 +36,16 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
     was_reached = False  # when `last_failure` was last seen
     unchanged_since = 0.0  # since when both have been the same
     while True:
-        progress = _keep_if_cut_off(request, progress, fetch_progress(api, request, progress))
+        previous = progress
+        progress = _keep_if_cut_off(request, previous, fetch_progress(api, request, previous))
         machine = progress.machine
         elapsed = time.monotonic() - start_time
         is_reached = request.has_reached_target_status(machine, elapsed)
         if progress.exit_status and is_reached and is_confirmed(request, progress):
             message = explain_success(api, request, progress, elapsed)
             return request.build_result(machine, message)
+        if was_started_again(request, previous, progress):
+            raise build_restart_error(request, progress)
         if failure := find_failure(request, progress):
             if (failure, is_reached) != (last_failure, was_reached):
                 last_failure, was_reached, unchanged_since = failure, is_reached, elapsed

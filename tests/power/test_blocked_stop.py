@@ -25,7 +25,7 @@ def test_a_forced_stop_says_that_ha_discards_it_during_a_shutdown(proxmox, type)
     add_ha_guest(proxmox, "request_stop", [build_task(f"{KINDS[type].task}shutdown")], type)
     result = act("stop")
     assert not result.finished
-    assert "HA discards a forced stop during its shutdown, which is still running" in result.message
+    assert "still shutting the machine down, and meanwhile ignores a forced stop" in result.message
     assert KILL_COMMANDS[type] in result.message
     assert "Do not abort HA's task" in result.message
     assert "minute." not in result.message
@@ -46,7 +46,7 @@ def test_a_forced_stop_can_wait_for_the_shutdowns_of_other_guests(proxmox):
     proxmox.after_post[f"{path}/status/current"] = accepted
     message = act("stop").message
     assert "HA has not stopped the machine yet. An action waits while all HA workers" in message
-    assert "discards" not in message
+    assert "ignores" not in message
 
 
 def test_no_kill_is_advised_while_ha_would_start_the_guest_again(proxmox):
@@ -112,9 +112,27 @@ def test_the_forced_stop_of_an_ha_guest_is_sent_once_its_reboot_has_timed_out(pr
     assert proxmox.posts == [f"{path}/status/stop"]
 
 
-@pytest.mark.parametrize("type", KINDS)
-def test_a_reboot_is_not_sent_while_a_shutdown_waits_for_a_worker(proxmox, type):
-    add_ha_guest(proxmox, "request_stop", [build_task("hastop", "OK", end=-119)], type)
-    with pytest.raises(ProxmoxError, match=r"A shutdown .* in progress\. Nothing was sent"):
-        act("reboot")
-    assert proxmox.posts == []
+@pytest.mark.parametrize(
+    ("before", "after", "event"),
+    [
+        (
+            [build_task("qmreboot")],
+            [build_task("qmstart", "OK", start=4), build_task("qmreboot", "OK", end=3)],
+            "it was rebooted",
+        ),
+        ([], [], "it went off, but was started again"),  # without Sys.Audit, the tasks are hidden
+    ],
+)
+def test_a_forced_stop_that_loses_the_race_with_a_reboot_is_an_error(proxmox, before, after, event):
+    path = add_guest(proxmox, uptime=3600)
+    proxmox.responses[TASKS_PATH] = before
+    restarted = STOPPED | {"status": "running", "uptime": 1}
+    proxmox.after_post = {f"{path}/status/current": restarted, TASKS_PATH: after}
+    with pytest.raises(ProxmoxError, match=f"{event}.* The machine's status is running") as caught:
+        act("stop")
+    assert ":qmstop:" in caught.value.task
+
+
+def test_a_process_that_outlives_its_forced_stop_was_not_started_again(proxmox):
+    add_guest(proxmox, uptime=3600)
+    assert "The task has ended" in act("stop").message

@@ -47,7 +47,7 @@ def test_checks_that_hang_delay_a_reboot_by_three_seconds(monkeypatch, hanging):
     recorded["before"] |= dict.fromkeys(hanging, HANG)
     paths, replay = list_requests_before_post(recorded, monkeypatch)
     assert 2.9 < replay.zero < 3.2
-    assert replay.posts[0][1] == {"timeout": "600"}
+    assert replay.posts[0][1] == {"timeout": "1800" if "config" in hanging[-1] else "600"}
     assert not [path for path in paths if "/agent" in path or path.endswith(("smart", "/list"))]
 
 
@@ -61,3 +61,28 @@ def test_a_reboot_sends_no_disk_list_that_the_gate_withholds(monkeypatch):
     paths, _ = list_requests_before_post(recorded, monkeypatch)
     assert "/nodes" in paths  # the gate has asked
     assert not [path for path in paths if "/disks/" in path]
+
+
+def test_a_reboot_sends_no_disk_list_if_lvm_hangs(monkeypatch):
+    recorded = load_recording("vm-reboot")
+    set_response(f"{VM}/pending", [LOST_DISK])(recorded)
+    recorded["before"]["/nodes/pve2/disks/lvm"] = HANG
+    paths, replay = list_requests_before_post(recorded, monkeypatch)
+    assert [path for path in paths if "/disks/" in path] == ["/nodes/pve2/disks/lvm"]
+    assert replay.zero < 3.2
+
+
+def test_a_reboot_that_began_during_slow_checks_is_joined(monkeypatch):
+    recorded = load_recording("vm-reboot")
+    recorded["before"][f"{VM}/status/current"]["data"]["uptime"] = 600
+    recorded["before"][f"{VM}/config?current=1"] = HANG
+    upid = recorded["post"]["data"]
+    task = {"upid": upid, "type": "qmreboot", "node": "pve2", "id": "300", "status": "RUNNING"}
+    path = "/nodes/pve2/tasks?source=all&vmid=300"
+    recorded["after"].insert(0, {"t": 0, "path": path, "status": 200, "data": [task]})
+    recorded["after"].sort(key=lambda entry: entry["t"])
+    for entry in recorded["after"]:  # the recorded reboot begins 2.9 s after the call
+        entry["t"] += 2.9
+    answer, replay = run_scenario(power_scenario("", recorded, at=0), monkeypatch)
+    assert replay.posts == []
+    assert answer.text.startswith("A reboot was already in progress, so this call sent nothing.")

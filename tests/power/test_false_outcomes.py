@@ -4,7 +4,7 @@ import pytest
 from aiohttp import web
 
 from src.models import ProxmoxError
-from tests.support.mock_guest import act
+from tests.support.mock_guest import TASKS_PATH, act, add_guest, build_task
 from tests.support.outcomes import Outcome
 from tests.support.replay import Replay, load_recording
 from tests.support.scenarios import power_scenario
@@ -87,3 +87,24 @@ def test_a_task_that_ends_in_the_last_round_is_not_said_to_be_running(monkeypatc
     answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
     assert replay.clock.now >= 50
     assert ("status could not be read" if exit_status == "OK" else exit_status) in answer.text
+
+
+def end_task_of_token(proxmox, token, task_type, action, status):
+    path = add_guest(proxmox, slow=True)
+    upid = build_task(task_type, start=0, user=f"mcp@pve!{token}")["upid"]
+    proxmox.responses[f"{path}/status/{action}"] = upid
+    proxmox.responses[f"{TASKS_PATH}/{upid}/status"] = status
+    proxmox.responses[f"{TASKS_PATH}/{upid}/log"] = []
+
+
+def test_a_tokens_name_does_not_turn_a_shutdown_into_a_start(proxmox):
+    timeout = {"status": "stopped", "exitstatus": "VM quit/powerdown failed - got timeout"}
+    end_task_of_token(proxmox, "mcp-restart", "qmshutdown", "shutdown", timeout)
+    with pytest.raises(ProxmoxError, match="may still be shutting down") as caught:
+        act("shutdown")
+    assert "booted" not in str(caught.value)
+
+
+def test_a_tokens_name_does_not_turn_a_forced_stop_into_a_reboot(proxmox):
+    end_task_of_token(proxmox, "mcp-reboot", "qmstop", "stop", {"status": "running"})
+    assert "The task is still running and may yet fail" in act("stop").message

@@ -11,6 +11,7 @@ DISK = {"scsi1": "nas:100/vm-100-disk-0.qcow2,size=8G"}
 ISO = {"ide2": "nas:iso/debian.iso,media=cdrom"}
 LOST_PATH = "/dev/disk/by-id/ata-ST4000VN008-2DR166_ZDH1LOST"
 LOST_DISK = {"scsi2": f"{LOST_PATH},size=4T"}
+HOOKSCRIPT = {"hookscript": "local:snippets/hook.pl"}
 LISTED_DISK = {"devpath": "/dev/sda", "serial": "ZDH1HERE", "wwn": "0x5000c500a1b2c3d4"}
 DISK_LIST = "nodes/pve1/disks/list"
 
@@ -25,9 +26,10 @@ NEEDS_STORAGE = {
     "a cloud-init drive": {"config": {"ide0": "nas:100/vm-100-cloudinit.qcow2,media=cdrom"}},
     "a mount point": {"type": "lxc", "config": {"mp0": "nas:100/vm-100-disk-1.raw,mp=/srv"}},
     "a pending disk": {"pending": DISK},
+    "a disk with a hookscript": {"config": DISK | HOOKSCRIPT},
 }
 HARMLESS = {
-    "a hookscript": {"config": DISK | LOST_DISK | {"hookscript": "local:snippets/hook.pl"}},
+    "a lost disk with a hookscript": {"config": LOST_DISK | HOOKSCRIPT},
     "a pending eject": {"config": ISO, "pending": {"ide2": "none,media=cdrom"}},
     "a pending detach": {"config": DISK | LOST_DISK, "pending": {"scsi1": None, "scsi2": None}},
     "an unused disk": {"config": {"unused0": "nas:100/vm-100-disk-0.qcow2"}},

@@ -55,7 +55,8 @@ def test_a_guest_gets_time_where_the_default_timeout_would_harm_it(proxmox, stat
     [
         ("shutdown", {"ha": "started"}, 1800),
         ("shutdown", {"type": "lxc", "ha": "started"}, 600),
-        ("reboot", {}, 600),
+        ("reboot", {}, 1800),
+        ("reboot", {"type": "lxc"}, 600),
     ],
 )
 def test_a_guest_whose_configuration_cannot_be_read_gets_time(proxmox, action, guest, timeout):

@@ -36,14 +36,14 @@ def hand_to_ha(proxmox, path, action):
     proxmox.responses[f"{TASKS_PATH}/{upid}/status"] = {"status": "stopped", "exitstatus": "OK"}
 
 
-def build_task(type, status="RUNNING", *, start=-120, end=5):
+def build_task(type, status="RUNNING", *, start=-120, end=5, user="root@pam"):
     """Return a row of the guest's task list. The times are seconds after the mock's POST."""
     row = {
-        "upid": f"UPID:pve1:0000C350:0A0B0C0D:{START_TIME + start:08X}:{type}:100:root@pam:",
+        "upid": f"UPID:pve1:0000C350:0A0B0C0D:{START_TIME + start:08X}:{type}:100:{user}:",
         "node": "pve1",
         "type": type,
         "id": "100",
-        "user": "root@pam",
+        "user": user,
         "starttime": START_TIME + start,
         "status": status,
     }

@@ -22,6 +22,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ...models import Machine
+from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..disks.disks import (
     CACHED_DISK_LIST,
@@ -91,15 +92,18 @@ def fetch_missing_disk_ids(
 ) -> list[Device]:
     """Return those of a guest's disks in /dev/disk/by-id that a new list without SMART lacks.
 
-    Returns [] if that list is late, withheld or empty. A path such as /dev/sdb is not judged,
-    because it may be an iSCSI LUN, and neither is an ID that names an optical drive.
+    Returns [] if LVM is slow, or if that list is late, withheld or empty. A path such as /dev/sdb
+    is not judged, because it may be an iSCSI LUN, and neither is an ID that names an optical drive.
     """
     needed = [
         NeededDisk(machine, disk)
         for disk in disks
         if _can_be_judged(disk) and ID_PATH.match(disk.name) and not OPTICAL_MODEL.search(disk.name)
     ]
-    rows = reader.peek(LIVE_DISK_LIST, machine.node) if needed else None
+    # If a disk blocks LVM, the list hangs too, and the gate would then withhold the ZFS pools.
+    if not needed or is_timeout(reader.fetch(VOLUME_GROUPS, machine.node)):
+        return []
+    rows = reader.peek(LIVE_DISK_LIST, machine.node)
     return [disk.device for disk in _select_unlisted(needed, rows or []) or []]
 
 

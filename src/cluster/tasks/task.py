@@ -186,5 +186,10 @@ def _escape_upid(upid: str) -> str:
     return upid.replace("%", "%25").replace("#", "%23").replace("?", "%3F")
 
 
+def parse_task_type(upid: str) -> str:
+    """Return a UPID's task type. Do not search the whole UPID, which has the user's name too."""
+    return upid.split(":")[5]
+
+
 def parse_start_time(upid: str) -> int:
     return int(upid.split(":")[4], 16)

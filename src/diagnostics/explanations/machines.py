@@ -38,8 +38,9 @@ OTHER_QEMU_STATE_TEXT = (
 )
 HA_STATES = {
     "error": (
-        "HA ignores the guest until the cause is fixed and its HA state is set to disabled, which "
-        "also stops it. After that, set the state to started if the guest should run."
+        "HA ignores the guest until the cause is fixed and its HA state is set to disabled. HA "
+        "then tries to shut it down if it is running. After that, set the state to started if the "
+        "guest should run."
     ),
     "recovery": (
         "A guest in this state is down at least until HA finds a node that its rules allow."
