@@ -1,8 +1,8 @@
 """The total size of the guests' disks on each storage, for a list with `details`.
 
 Only a guest's configuration has the sizes of all its disks. A total therefore needs the
-configuration of every guest on the nodes that have the storage. Two storages on one thin pool or
-ZFS pool each have their own total.
+configuration of every guest on a local storage's node, or in a shared storage's cluster. Two
+storages on one thin pool or ZFS pool each have their own total.
 """
 
 from collections import defaultdict
@@ -13,6 +13,8 @@ from ..cluster.storage.storages import fetch_merged_storages, holds_guest_disks,
 from ..models import Storage
 from ..text.formatting import format_bytes, format_percent, group_by, join_truncated
 from ..text.sanitize import quote
+from ..transport.reader import ClusterReader
+from ..transport.storage_config import CLUSTER_STORAGE
 from .selection import Details, Selection
 
 DisksByStorage = dict[tuple[str, str], list[Volume]]  # by the names of the node and the storage
@@ -25,21 +27,25 @@ COVERAGE_NOTE = (
 
 def fetch_storage_totals(selection: Selection) -> Details:
     """Add up the disks on each storage, and name the storages whose total would be incomplete."""
+    reader = selection.reader
+    if reader.fetch_error(CLUSTER_STORAGE):
+        return Details(storage_totals=["No storage has a total: their list could not be read."])
     disks_by_storage, incomplete_nodes = _fetch_disks(selection)
     shown_nodes = {machine.node for machine in selection.shown}
     filtered_nodes = {m.node for m in selection.all_machines if m.vm_id not in selection.shown_ids}
     lines = []
     without_total = []
-    for storage in _fetch_storages(selection, disks_by_storage):
-        if shown_nodes.isdisjoint(storage.nodes) or filtered_nodes.intersection(storage.nodes):
+    for storage in _fetch_storages(reader, disks_by_storage):
+        # HA can move a guest to a node that a shared storage excludes, and its disks stay there.
+        nodes = shown_nodes | filtered_nodes if storage.shared else set(storage.nodes)
+        disks = [disk for node in nodes for disk in disks_by_storage[node, storage.storage]]
+        if nodes & filtered_nodes or not (disks or nodes & shown_nodes & incomplete_nodes):
             continue
-        disks = [disk for key in list_node_storages([storage]) for disk in disks_by_storage[key]]
         # The size 0 means that a container's volume has no limit.
-        is_known = storage.type and all(disk.size for disk in disks)
-        if incomplete_nodes.intersection(storage.nodes) or not is_known:
-            without_total.append(storage)
-        elif disks:
+        if storage.type and all(disk.size for disk in disks) and not nodes & incomplete_nodes:
             lines.append(_describe_total(storage, disks))
+        elif disks or holds_guest_disks(storage):
+            without_total.append(storage)
     if lines:
         lines.append(COVERAGE_NOTE)
     if without_total:
@@ -63,20 +69,16 @@ def _fetch_disks(selection: Selection) -> tuple[DisksByStorage, set[str]]:
     return disks_by_storage, incomplete_nodes
 
 
-def _fetch_storages(selection: Selection, disks_by_storage: DisksByStorage) -> list[Storage]:
-    """Return the storages that can hold guest disks or do, except thick LVM.
-
-    A storage that is disabled, removed or hidden from the token has no type.
-    """
-    listed = fetch_merged_storages(selection.reader, [])
-    unlisted = sorted(disks_by_storage.keys() - list_node_storages(listed))
-    relevant = [
-        storage
-        for storage in listed
-        if storage.type != "lvm"
-        if holds_guest_disks(storage) or disks_by_storage.keys() & list_node_storages([storage])
+def _fetch_storages(reader: ClusterReader, disks_by_storage: DisksByStorage) -> list[Storage]:
+    """Return all storages except thick LVM. One that is disabled, removed or hidden has no type."""
+    listed = fetch_merged_storages(reader, [])
+    shared_names = {storage.storage for storage in listed if storage.shared}
+    unlisted = [
+        Storage(storage=name, type="", nodes=[node])
+        for node, name in sorted(disks_by_storage.keys() - list_node_storages(listed))
+        if name not in shared_names
     ]
-    return relevant + [Storage(storage=name, type="", nodes=[node]) for node, name in unlisted]
+    return [storage for storage in listed if storage.type != "lvm"] + unlisted
 
 
 def _describe_total(storage: Storage, disks: list[Volume]) -> str:

@@ -92,6 +92,12 @@ def test_a_machine_that_may_go_elsewhere_is_not_counted_for_a_rules_nodes(list_l
     assert not list_lacks(confine("vm:112", "pve1,pve2"))
 
 
+@pytest.mark.parametrize(("state", "count"), [("started", 1), ("ignored", 0)])
+def test_only_a_guest_that_ha_manages_keeps_another_away(list_lacks, state, count):
+    apart = confine("vm:100,vm:400", "", type="resource-affinity", affinity="negative")
+    assert len(list_lacks(apart, set_resource("qemu/400", hastate=state))) == count
+
+
 def test_the_totals_are_compared_too(list_lacks):
     (lack,) = list_lacks(confine("vm:112", "pve2"), set_free_memory("pve3", 5))
     assert lack.startswith("pve2, pve3 can run out of memory: the machines that HA would migrate")

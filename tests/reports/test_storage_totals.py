@@ -132,3 +132,19 @@ def test_one_line_names_the_storages_without_a_total(list_totals, case):
 def test_a_storage_that_is_not_listed_has_no_total(list_totals):
     disk = set_response(STOPPED_VM, {"scsi0": "gone:vm-301-disk-0,size=4G"})
     assert list_totals(disk, node="pve2")[-1] == f'{NO_TOTAL}"gone" on pve2.'
+
+
+def test_a_shared_storage_counts_a_guest_on_a_node_that_it_excludes(list_totals):
+    state = (
+        add_storage("san", "pve2", "rbd", shared=1),
+        set_response(STOPPED_VM, {"scsi0": "san:vm-301-disk-0,size=4G"}),
+        set_response("/nodes/pve3/qemu/401/config", {"scsi0": "san:vm-401-disk-0,size=100G"}),
+    )
+    (line,) = (line for line in list_totals(*state) if '"san"' in line)
+    assert "configured with 104.0 GiB" in line
+    assert '"san"' not in " ".join(list_totals(*state, node="pve2"))
+
+
+def test_without_the_list_of_storages_none_is_named(list_totals):
+    failure = set_response("/cluster/resources?type=storage", None, 500, "got timeout")
+    assert list_totals(failure) == ["No storage has a total: their list could not be read."]
