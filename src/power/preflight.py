@@ -21,7 +21,7 @@ from ..models import BROKEN, Action, Machine, ProxmoxError
 from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
-from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop
+from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
 from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
@@ -46,9 +46,10 @@ def refuse_if_ha_is_stopping(request: PowerRequest) -> None:
     """Raise ProxmoxError to refuse the start or reboot of a running guest that HA is stopping."""
     machine = request.before
     if request.target_status == machine.status == "running" and machine.ha in HA_STOPPING_STATES:
+        outlook = describe_stopped_state(request, machine) or BUSY_HA_NOTE
         raise ProxmoxError(
             f"{machine.label} is still running, but HA is stopping it (HA state {machine.ha})",
-            f"{BUSY_HA_NOTE} If the machine should run, call start_machine once it is off.",
+            f"{outlook} If the machine should run, call start_machine once it is off.",
         )
 
 

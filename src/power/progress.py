@@ -203,7 +203,8 @@ def was_started_again(request: PowerRequest, previous: Progress, progress: Progr
 
     The task must have ended in the `previous` round, or the status could be older than its end.
     """
-    uptime = progress.machine.uptime
+    vm = progress.machine
+    uptime = vm.uptime if vm.status == "running" else None  # a backup starts a paused QEMU too
     has_stopped = request.task_type in VM_STOP_TYPES and is_success(previous.exit_status or "")
     return has_stopped and uptime is not None and uptime < (request.before.uptime or 0)
 

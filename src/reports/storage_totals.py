@@ -28,11 +28,13 @@ COVERAGE_NOTE = (
 def fetch_storage_totals(selection: Selection) -> Details:
     """Add up the disks on each storage, and name the storages whose total would be incomplete."""
     reader = selection.reader
+    shown_nodes = {machine.node for machine in selection.shown}
+    filtered_nodes = {m.node for m in selection.all_machines if m.vm_id not in selection.shown_ids}
+    if shown_nodes <= filtered_nodes:
+        return Details()
     if reader.fetch_error(CLUSTER_STORAGE):
         return Details(storage_totals=["No storage has a total: their list could not be read."])
     disks_by_storage, incomplete_nodes = _fetch_disks(selection)
-    shown_nodes = {machine.node for machine in selection.shown}
-    filtered_nodes = {m.node for m in selection.all_machines if m.vm_id not in selection.shown_ids}
     lines = []
     without_total = []
     for storage in _fetch_storages(reader, disks_by_storage):

@@ -136,3 +136,10 @@ def test_a_forced_stop_that_loses_the_race_with_a_reboot_is_an_error(proxmox, be
 def test_a_process_that_outlives_its_forced_stop_was_not_started_again(proxmox):
     add_guest(proxmox, uptime=3600)
     assert "The task has ended" in act("stop").message
+
+
+def test_the_process_of_a_backup_is_no_new_start(proxmox):
+    path = add_guest(proxmox, uptime=3600)
+    backup = {"status": "running", "qmpstatus": "prelaunch", "lock": "backup", "uptime": 1}
+    proxmox.after_post = {f"{path}/status/current": STOPPED | backup}
+    assert "started again" not in act("shutdown").message

@@ -77,3 +77,18 @@ def test_a_disabled_guest_that_went_off_is_not_said_to_be_forced_off(proxmox):
     hand_to_ha(proxmox, path, "stop")
     proxmox.after_post = {f"{path}/status/current": STOPPED}
     assert act("stop").message.endswith("the forced stop may have had no effect.")
+
+
+@pytest.mark.parametrize("action", ["stop", "shutdown"])
+def test_a_disabled_vm_is_said_to_lose_its_power_after_a_minute(proxmox, action):
+    hand_to_ha(proxmox, add_guest(proxmox, ha="stopped"), action)
+    message = act(action).message
+    assert "cuts the power 60 s after it has begun" in message
+    assert ("kill $(cat" in message) is (action == "stop")
+    assert "30 minutes" not in message
+
+
+def test_the_refused_start_of_a_disabled_container_says_how_to_get_it_off(proxmox):
+    add_guest(proxmox, "lxc", ha="stopped")
+    with pytest.raises(ProxmoxError, match=KILL_CONTAINER):
+        act("start")

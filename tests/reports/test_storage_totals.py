@@ -148,3 +148,4 @@ def test_a_shared_storage_counts_a_guest_on_a_node_that_it_excludes(list_totals)
 def test_without_the_list_of_storages_none_is_named(list_totals):
     failure = set_response("/cluster/resources?type=storage", None, 500, "got timeout")
     assert list_totals(failure) == ["No storage has a total: their list could not be read."]
+    assert list_totals(failure, name="100") == []

@@ -19,7 +19,7 @@ from ..tasks.task_lists import TaskHistory
 from .failovers import fetch_node_left_after_stop, fetch_node_lost_before
 from .lifetimes import get_lifetime
 from .runs import Run, fetch_runs
-from .stops import MAX_LATE_SHUTDOWN, SHUTDOWN_TIMEOUT_STATUSES
+from .stops import EXPIRED_REQUEST_STATUSES, MAX_LATE_SHUTDOWN
 
 MAX_CHECKED_STARTS = 4  # per machine, besides the oldest, whose log stands for those between
 
@@ -57,10 +57,10 @@ def _fetch_candidates(
 
 
 def _follows_late_reboot(history: TaskHistory, machine: Machine, previous: Run, run: Run) -> bool:
-    """Whether a start may complete a reboot that the guest obeyed after its task had timed out."""
+    """Whether a start may complete a reboot that the guest obeyed after its task had given up."""
     since = max(previous.start, run.start - MAX_LATE_SHUTDOWN)
     return previous.node == run.node and any(
-        task.status in SHUTDOWN_TIMEOUT_STATUSES and since <= task.end_time <= run.start
+        task.status in EXPIRED_REQUEST_STATUSES and since <= task.end_time <= run.start
         for task in get_lifetime(history, machine).reboots
     )
 

@@ -107,19 +107,24 @@ class Lifetime:
 
     @cached_property
     def request_by_task(self) -> dict[Task, Task]:
-        """The request to HA that each task carried out, if that is known."""
+        """The last request to HA before each task that may have carried it out."""
         requests = {}
         open_requests = {}
-        for position, task in enumerate(self.tasks):
+        for task in self.tasks:
             if task.type.startswith("ha") and task.succeeded:
                 open_requests[task.type] = task
             elif open_requests and task.is_by_root and task not in self.migration_by_step:
                 request = open_requests.pop(HA_REQUEST_BY_TYPE.get(task.type, ""), None)
-                if not request or task.start_time - request.end_time > MAX_HA_DELAY:
-                    continue
-                if request.type != "hastop" or _is_stop_request_certain(self.tasks[:position]):
+                if request and task.start_time - request.end_time <= MAX_HA_DELAY:
                     requests[task] = request
         return requests
+
+    def find_certain_request(self, task: Task) -> Task | None:
+        """Return the request to HA that a task carried out, unless its user is in doubt."""
+        request = self.request_by_task.get(task)
+        if request and request.type == "hastop":
+            return request if _has_sole_requester(self.tasks[: self.tasks.index(task)]) else None
+        return request
 
     @property
     def current_tasks(self) -> list[Task]:
@@ -127,7 +132,7 @@ class Lifetime:
         return self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
 
 
-def _is_stop_request_certain(earlier_tasks: list[Task]) -> bool:
+def _has_sole_requester(earlier_tasks: list[Task]) -> bool:
     """Whether HA's stop after these tasks is known to be on behalf of the last user who asked.
 
     HA discards a request while it handles another, although both tasks end with OK. After a failed
@@ -136,7 +141,7 @@ def _is_stop_request_certain(earlier_tasks: list[Task]) -> bool:
     tasks = list(takewhile(lambda task: task.type not in START_TYPES, reversed(earlier_tasks)))
     users = {task.user for task in tasks if task.type == "hastop" and task.succeeded}
     has_failed = any(t.type in SHUTDOWN_TYPES and t.is_by_root and t.failed for t in tasks)
-    return len(users) <= 1 and not has_failed
+    return len(users) == 1 and not has_failed
 
 
 @once_per_call

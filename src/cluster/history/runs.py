@@ -294,8 +294,8 @@ class _RunTracker:
         return is_cut_off and has_moved_without_migration(self._lifetime, last, start)
 
     def _follow_stop(self, task: Task) -> None:
-        request = self._lifetime.request_by_task.get(task)
-        if not request and fetch_backups_during(self._history, self._lifetime, task):
+        is_requested = task in self._lifetime.request_by_task
+        if not is_requested and fetch_backups_during(self._history, self._lifetime, task):
             self._confirm_running(task)  # a backup starts the VM again, usually without a task
             self._backup_shutdown = task
             return
@@ -303,6 +303,7 @@ class _RunTracker:
             self.idle_tasks.add(task)
         elif self.current or self._shows_unrecorded_run(task):
             self._confirm_running(task)
+            request = self._lifetime.find_certain_request(task)
             self._end_run(task.start_time, Ending.BY_TASK, request or task)
         elif is_instant(task) and self._history.complete_since <= self._last_end:
             self.idle_tasks.add(task)

@@ -69,6 +69,7 @@ MAX_LATE_SHUTDOWN = HOUR  # a guest may still obey a shutdown after its task has
 SHUTDOWN_TIMEOUT_STATUSES = ("VM quit/powerdown failed - got timeout", "container did not stop")
 # The request to QEMU or the guest agent failed. An agent that does not answer in time is one cause.
 POWERDOWN_FAILURE_STATUS = "VM quit/powerdown failed"
+EXPIRED_REQUEST_STATUSES = (*SHUTDOWN_TIMEOUT_STATUSES, POWERDOWN_FAILURE_STATUS)
 
 
 class StopCause(Enum):
@@ -611,8 +612,7 @@ def list_failures_before(history: TaskHistory, stop: Stop) -> list[Task]:
 
 def _add_expired_request(stop: Stop, window: StopWindow, failures: list[Task]) -> Stop:
     """A machine was still running when such a task ended, so the task also narrows the window."""
-    statuses = (*SHUTDOWN_TIMEOUT_STATUSES, POWERDOWN_FAILURE_STATUS)
-    requests = [task for task in failures if task.status in statuses]
+    requests = [task for task in failures if task.status in EXPIRED_REQUEST_STATUSES]
     if not (requests and stop.time) or stop.node_boot_time:
         return stop
     request = requests[-1]

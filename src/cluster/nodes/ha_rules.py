@@ -135,7 +135,7 @@ def fetch_ha_targets(
 
 
 def _occupies_node(machine: Machine) -> bool:
-    return machine.managed and (machine.runs or machine.ha in HA_STATES_OCCUPYING_NODE)
+    return (machine.runs and machine.ha != "ignored") or machine.ha in HA_STATES_OCCUPYING_NODE
 
 
 def _select_preferred_nodes(rule: HaRule, nodes: set[str]) -> set[str]:

@@ -39,8 +39,8 @@ OTHER_QEMU_STATE_TEXT = (
 HA_STATES = {
     "error": (
         "HA ignores the guest until the cause is fixed and its HA state is set to disabled. HA "
-        "then tries to shut it down if it is running. After that, set the state to started if the "
-        "guest should run."
+        "then tries to shut it down if it is running, and cuts a VM's power after 60 s. After "
+        "that, set the state to started if the guest should run."
     ),
     "recovery": (
         "A guest in this state is down at least until HA finds a node that its rules allow."

@@ -75,7 +75,7 @@ def _link_machine_tasks(
         if (migration := lifetime.migration_by_step.get(task)) and migration in entries:
             attach_subtask(entries[migration], entry)
         entry.former_machine = None if lifetime.is_current else lifetime
-        if request := lifetime.request_by_task.get(task):
+        if request := lifetime.find_certain_request(task):
             entries.pop(request, None)
             entry.request = request
             entry.user = request.user

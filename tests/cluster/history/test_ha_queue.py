@@ -53,6 +53,16 @@ STOPS = {  # the tasks before HA's shutdown at second 900, and who is credited w
         ],
         BOB,
     ),
+    "a request that was discarded before the last start": (
+        [
+            add_task_at(500, "hastop", 100, ALICE),
+            add_ha_task(510, "qmshutdown", seconds=60),
+            add_task_at(540, "hastop", 100, BOB),
+            add_task_at(600, "hastart", 100, ALICE),
+            add_ha_task(610, "qmstart"),
+        ],
+        "HA or root@pam",
+    ),
     "a failed shutdown": (
         [add_ha_task(700, "qmshutdown", status=TIMEOUT), add_task_at(890, "hastop", 100, BOB)],
         "HA or root@pam",
@@ -67,6 +77,19 @@ def test_a_stop_by_ha_is_credited_only_to_a_certain_request(ask, case):
     answer = ask(*stop_vm("stopped"), *tasks, shutdown, tool="list_machines", name="100")
     assert answer.data["machines"][0]["stopped_by"].endswith(f"by {user}")
     assert (f"{BOB} shut down" in answer.text) is (user == BOB)
+
+
+def test_a_stop_for_two_users_during_a_backup_job_is_no_crash(ask):
+    answer = ask(
+        FIRST_START,
+        put_under_ha("qemu/100"),
+        add_task_at(0, "vzdump", user=ROOT, seconds=1200),
+        *STOPS["two users"][0],
+        add_ha_task(900, "qmshutdown", seconds=9),
+        add_ha_task(1800, "qmstart"),
+        set_machine("qemu/100", uptime=AT_NOW - 1800),
+    )
+    assert "HA restarted" not in answer.text
 
 
 def ask_after_late_reboot(ask, *starts):
