@@ -204,11 +204,11 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
             notes.append(f"On its own, the {key} {quoted} matches {join_truncated(matches)}.")
         elif key == "name" and 0 < len(machines) <= MAX_LISTED_NAMES:
             names = ", ".join(machine.short for machine in machines)
-            notes.append(f"No name matches {quoted}. Known machines: {names}.")
+            notes.append(f"No known name matches {quoted}. Known machines: {names}.")
         elif similar := _find_similar_names(wanted, values):
             notes.append(f"Similar {key}s: {', '.join(similar)}.")
         else:
-            notes.append(f"No {key} is similar to {quoted}. Try without the {key} filter.")
+            notes.append(f"No known {key} is similar to {quoted}. Try without the {key} filter.")
     return notes
 
 

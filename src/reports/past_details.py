@@ -1,5 +1,6 @@
 """Fetch the details about a machine's past: its last stop, failed start and backup."""
 
+import math
 from collections import defaultdict
 
 from ..cluster.backups.backups import (
@@ -11,11 +12,15 @@ from ..cluster.backups.backups import (
     probe_no_enabled_job,
 )
 from ..cluster.backups.retention import fetch_retentions
-from ..cluster.backups.search import fetch_backup_logs, find_start_of_backup_record
+from ..cluster.backups.search import (
+    fetch_backup_logs,
+    find_start_of_backup_record,
+    list_backup_tasks,
+)
 from ..cluster.guests.machines import ignore_backup_processes
 from ..cluster.guests.unwanted_stops import fetch_lasting_stops, fetch_unwanted_stops
 from ..cluster.history.boots import probe_booting
-from ..cluster.history.stops import Stop, StopCause, fetch_last_stops
+from ..cluster.history.stops import Stop, StopCause, fetch_last_stops, probe_hibernated
 from ..cluster.history.stretches import REACH_BY_TIMEFRAME
 from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task import Task
@@ -45,7 +50,7 @@ def fetch_stop_details(selection: Selection) -> Details:
     unexplained = join_truncated(
         stop.machine.short
         for stop in stops
-        if stop.cause is StopCause.UNKNOWN and stop.machine.lock != "suspended"
+        if stop.cause is StopCause.UNKNOWN and not probe_hibernated(history, stop)
     )
     wants_cause = selection.filters.selects_stopped_machines or selection.filters.name
     if unexplained and wants_cause and not _probe_tasks_hidden(history):
@@ -72,17 +77,20 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
         separator="; ",
     )
     details.update(machine, stopped_by=cause or None)
+    if machine.lock == "suspended" and not probe_hibernated(history, stop):
+        details.update(machine, lock_without_task=True)
     if stop.time and not (stop.window and stop.window.may_have_run_later):
         stop_time = _format_stop_time(stop, reader.fetch_time_formatter())
         details.update(machine, off_since=stop.time, off_since_time=stop_time)
+        details.update(machine, off_since_is_estimate=bool(stop.window or stop.time_range))
 
 
 def _format_stop_time(stop: Stop, times: TimeFormatter) -> str:
     """Format a time that can follow "since"."""
-    if not stop.window:
-        return times.format_with_age(stop.time)
     if stop.time_range:
         return f"some time {times.format_when(*stop.time_range)}{format_stop_uncertainty(stop)}"
+    if not stop.window:
+        return times.format_with_age(stop.time)
     return f"about {times.format_with_age(stop.time)}{format_stop_uncertainty(stop)}"
 
 
@@ -133,6 +141,7 @@ def fetch_backup_details(selection: Selection) -> Details:
     times = selection.reader.fetch_time_formatter()
     # `check_backup_jobs` then has one notice for all machines.
     lacks_jobs = bool(selection.without_templates) and probe_no_enabled_job(selection.reader)
+    unread = {log.task for log in logs if log.fetch_error}
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
         results = get_backup_results(logs, machine.vm_id)
@@ -156,7 +165,7 @@ def fetch_backup_details(selection: Selection) -> Details:
                 # A missing task may have destroyed that machine and reused its ID.
                 owner = "under the ID of" if history.complete_since > good.end_time else "of"
                 note = f"A backup {owner} {{}} was made {when}. Later ones could not be checked"
-            reason = _describe_missing_backups(history, machine)
+            reason = _describe_missing_backups(history, machine, unread, good.end_time)
             names_by_note[f"{note}: {reason}."].append(machine.short)
         elif not (results or lacks_jobs):
             limit = f", but the backup logs were read only back to {times.format(known_since)}"
@@ -169,9 +178,15 @@ def fetch_backup_details(selection: Selection) -> Details:
     return details
 
 
-def _describe_missing_backups(history: TaskHistory, machine: Machine) -> str:
+def _describe_missing_backups(
+    history: TaskHistory, machine: Machine, unread: set[Task], since: float
+) -> str:
+    """Say why the backups since a time are unknown. `unread` has the tasks whose logs failed."""
     if history.is_hidden:
         return "the token cannot see the tasks"
+    later = (task for task in list_backup_tasks(history, machine) if task.overlaps(since, math.inf))
+    if not unread.isdisjoint(later):
+        return "a backup's log could not be read"
     if nodes := sorted({machine.node, *history.reader.nodes} - history.indexes.keys()):
         return f"the tasks of {join_truncated(nodes)} are unavailable"
     return "not all tasks and logs were read"

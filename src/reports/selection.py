@@ -29,7 +29,9 @@ class MachineFields(TypedDict, total=False):
     addresses: tuple[str, ...]
     more_addresses: int
     networks: tuple[str, ...]
+    lock_without_task: bool
     off_since: int | None
+    off_since_is_estimate: bool
     off_since_time: str | None
     stopped_by: str | None
     start_error: str | None

@@ -38,7 +38,6 @@ class ResourceRow(TypedDict, total=False):
     memhost: Number  # since Proxmox VE 9
     diskread: Number
     diskwrite: Number
-    rtime: Number  # when the guest was created or restored, in ms; since Proxmox VE 9.3
     # Storages
     storage: str
     plugintype: str

@@ -18,7 +18,7 @@ from .errors import (
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
 OLD_FIGURES = "; any figures shown are old"
-WITHHELD = f"not requested, because the request could hang{OLD_FIGURES}"
+WITHHELD = "not requested, because the request could hang; any figures shown may be old"
 LOST_TWICE = (
     "not requested, because a disk query was unanswered twice; check the disks and pools, then "
     "restart this MCP server"

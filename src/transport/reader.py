@@ -249,8 +249,9 @@ class ClusterReader:
         """Start the lookup of the cluster's time zone in the background, once per tool call."""
         with self._lock:
             if self._time_zone is None:
-                # A separate reader, because the result outlives this call, and adds no gaps to it.
-                reader = ClusterReader(self.api, NODE_TIME.timeout)
+                # Other calls share the lookup, so it must outlive this call's cancellation. A
+                # separate reader adds no gaps to this call.
+                reader = ClusterReader(self.api.with_cancellation(None), NODE_TIME.timeout)
                 start = partial(self.api.submit, reader._look_up_time_zone, self.online)
                 request = self.api.cache.get_or_send_request(CLUSTER_ZONE, self.api.url, start)
                 self._time_zone = request.response

@@ -6,7 +6,7 @@ from typing import TypedDict
 
 from .endpoint import DETAIL_TIMEOUT, Endpoint
 from .endpoints import RESOURCES
-from .values import Flag
+from .values import Flag, Number
 
 DEFAULT_STORAGE = "local"
 DIRECTORY_TYPES = ("dir", "btrfs")  # Proxmox does not mount these itself
@@ -33,6 +33,7 @@ StorageConfig = TypedDict(
         "fs-name": str,  # for CephFS
         "monhost": str,  # for an external Ceph
         "server": str,  # an address or a host name
+        "port": Number,
         "server2": str,  # a fallback, for GlusterFS in Proxmox VE 8
         "portal": str,  # the same for iSCSI, with an optional port
         "portals": str,  # for NVMe over Fabrics: a list of addresses, each with an optional port

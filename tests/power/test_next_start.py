@@ -124,3 +124,11 @@ def test_a_refusal_offers_no_stop_that_ha_would_not_carry_out(proxmox):
     with pytest.raises(ProxmoxError, match="could not start again") as caught:
         act("reboot")
     assert "stop_machine" not in caught.value.advice
+
+
+def test_on_9_3_only_an_unlisted_nvme_disk_does_not_refuse_a_reboot(proxmox):
+    proxmox.responses[DISK_LIST] = [LISTED_DISK | {"transport": "sata"}]
+    add_guest(proxmox, config=LOST_DISK)
+    assert_reboot_is_refused(proxmox, LOST_PATH)
+    add_guest(proxmox, config={"scsi2": "/dev/disk/by-id/nvme-eui.0025385b01234567"})
+    assert_reboot_is_sent(proxmox)

@@ -76,7 +76,9 @@ def test_a_long_list_has_one_line_for_each_machine_and_no_empty_column(monkeypat
     assert all(set(column) != {"-"} for column in columns.values())
     assert columns["IP"][:2] == ("192.0.2.1", "-")
     assert columns["Start at boot"][0] == "yes"
-    assert columns["Remarks"][1] == "Stopped since Mon 19:03 (3 days ago): shut down by ops@pve"
+    assert (
+        columns["Remarks"][1] == "Last stop on record: Mon 19:03 (3 days ago), shut down by ops@pve"
+    )
 
 
 @pytest.mark.parametrize(

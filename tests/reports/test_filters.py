@@ -45,7 +45,7 @@ SUGGESTIONS_BY_UNKNOWN_NAME = {
     "home asistant": "Similar names: home-assistant, HomeAssistant-test.",
     "the web server": "Similar names: web1, web2.example.com.",
     "the mail server": "Similar names: mailcow.",
-    "accounting": 'No name is similar to "accounting". Try without the name filter.',
+    "accounting": 'No known name is similar to "accounting". Try without the name filter.',
 }
 
 
@@ -70,7 +70,9 @@ def test_an_unknown_name_suggests_the_nearest_of_many_names(name: str) -> None:
 def test_an_unknown_name_lists_the_names_of_up_to_50_machines() -> None:
     machines = add_workers(total=50)
     (note,) = suggest_alternatives(Filters(name="Pi-hole"), machines)
-    assert note.startswith('No name matches "Pi-hole". Known machines: VM 100 (home-assistant), ')
+    assert note.startswith(
+        'No known name matches "Pi-hole". Known machines: VM 100 (home-assistant), '
+    )
     assert all(machine.short in note for machine in machines)
 
 

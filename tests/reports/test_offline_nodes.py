@@ -54,15 +54,15 @@ def end_metrics(node, at):
 @pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "103"}], ids=str)
 def test_the_finding_says_when_contact_was_lost(monkeypatch, call):
     text = replay_state(monkeypatch, "failover/quorum-lost", 0, **call).text
-    assert "Node pve2 is offline. Contact with pve2 was lost at about 06:34" in text
-    assert "Contact with pve1" not in text  # it ran a bulk shutdown
+    assert "Node pve2 is offline. The metrics of pve2 ended at about 06:34" in text
+    assert "The metrics of pve1" not in text  # it ran a bulk shutdown
 
 
 def test_nodes_that_were_lost_at_different_times_stay_one_finding(ask):
     offline = PVE3_OFFLINE, set_row("/nodes", "node", "pve2", status="offline")
     assert (
-        "Nodes pve2, pve3 are offline. Contact with pve2 was lost at about 18:00 (1 h ago). "
-        "Contact with pve3 was lost at about 18:30 (33 min ago)."
+        "Nodes pve2, pve3 are offline. The metrics of pve2 ended at about 18:00 (1 h ago). "
+        "The metrics of pve3 ended at about 18:30 (33 min ago)."
     ) in ask(*offline, end_metrics("pve2", 0), end_metrics("pve3", 1800)).text
 
 
@@ -105,7 +105,7 @@ def test_coarse_rrd_data_gives_a_range_for_the_loss_of_contact(ask):
         for at in range(-5 * HOUR, HOUR + 1, 1800)
     ]
     text = ask(PVE3_OFFLINE, set_response("/nodes/pve3/rrddata?timeframe=day", rows)).text
-    assert "Contact with pve3 was lost between 17:30 and 18:30" in text
+    assert "The metrics of pve3 ended between 17:30 and 18:30" in text
 
 
 @pytest.mark.parametrize("state", ["stopped", "error"])

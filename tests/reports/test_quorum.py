@@ -144,8 +144,8 @@ def test_another_algorithm_of_the_qdevice_is_not_approved(monkeypatch):
 
 def test_the_missing_vote_of_the_qdevice_is_named(monkeypatch):
     assert advise(monkeypatch, "qnetd-off", "pve2").startswith(
-        "The cluster has NO QUORUM without pve2 (1 of 3 votes, 2 needed). The QDevice's vote is "
-        "missing"
+        "The cluster has NO QUORUM without pve2 (1 of 3 votes, 2 needed). That count lacks the "
+        "QDevice's vote"
     )
 
 
@@ -301,14 +301,22 @@ def test_a_qdevice_with_a_host_name_is_matched_by_name(monkeypatch, host, text):
     assert text in advise(monkeypatch, "qdevice-healthy", "pve2", rename)
 
 
-def test_a_lost_link_to_the_qdevice_is_reported_for_the_serving_node(monkeypatch):
+def test_a_lost_link_to_the_qdevice_is_reported_without_naming_a_node(monkeypatch):
     text = replay_state(monkeypatch, "two-nodes/qnetd-off", 0).text
-    assert "WARNING: Node pve1 cannot reach the QDevice at" in text
+    assert "WARNING: At least one node cannot reach the QDevice at" in text
 
 
 @pytest.mark.parametrize("node", ["pve1", "pve2"])
-def test_only_the_node_without_a_link_is_known_to_lack_the_vote(monkeypatch, node):
+def test_no_particular_node_is_known_to_lack_the_vote(monkeypatch, node):
     advice = advise(monkeypatch, "qnetd-off", node)
     assert f"The cluster has NO QUORUM without {node}" in advice
-    assert "The QDevice's vote is missing, because pve1 cannot reach the QDevice." in advice
-    assert ("The other nodes may keep quorum if pvecm status" in advice) is (node == "pve1")
+    assert "because at least one node cannot reach it." in advice
+    assert "The other nodes may keep quorum if pvecm status" in advice
+
+
+def test_quorum_that_rests_on_the_qdevice_always_has_its_conditions(monkeypatch):
+    status = {"State": "Connected", "Algorithm": "Fifty-Fifty split", "QNetd host": "pve1:5403"}
+    host = set_response("/cluster/config/qdevice", status)
+    advice = advise(monkeypatch, "qnetd-off", "pve2", host)
+    assert "The cluster keeps quorum without pve2" in advice
+    assert "only if it runs neither on pve2 nor in its guests" in advice

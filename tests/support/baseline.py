@@ -25,7 +25,9 @@ METRIC = re.compile(
 GUEST_MEMORY = re.compile(r"\n  Guests' memory: .*")  # metrics, which change with any machine
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
 # Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
-DETAIL = re.compile(r"(?!CPU cores|Remarks|Stopped|Start failed|Pending until)([A-Z][\w ]+): ")
+DETAIL = re.compile(
+    r"(?!CPU cores|Remarks|Stopped|Last stop|Start failed|Pending until)([A-Z][\w ]+): "
+)
 SEVERITY_MARKERS = {"CRITICAL: ": "!!! ", "WARNING: ": "!! ", "NOTICE: ": "! "}
 ACTIVITY_MARKER = "~ "
 SECTION_MARKERS = {  # by the first word of the title

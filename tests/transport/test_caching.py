@@ -189,3 +189,10 @@ def test_a_response_is_released_once_its_lifetime_has_passed(monkeypatch: Patch)
     clock.sleep(VERSION.cache_ttl)
     cache.evict_expired()
     assert response() is None
+
+
+def test_a_cancelled_call_does_not_end_the_shared_lookup_of_the_time_zone(proxmox):
+    proxmox.add_node("pve1")
+    proxmox.responses["nodes/pve1/time"] = {"timezone": "Europe/Paris"}
+    cancelled = ClusterReader(ProxmoxClient().api.with_cancellation(lambda: True))
+    assert cancelled.prefetch_time_zone().result().name == "Europe/Paris"

@@ -364,7 +364,7 @@ def test_a_coarse_measurement_is_listed_after_the_nodes_tasks_of_that_time(ask):
     [
         (at(16, 33), "16:33", "16:33 (6 h to 5 h ago)"),
         (at(16, 50), "16:50", "16:50 (6 h to 5 h ago)"),
-        (at(17, 9), "17:00", "17:09 (6 h to 5 h ago)"),
+        (at(17, 9), "17:09", "17:09 (6 h to 5 h ago)"),
     ],
 )
 def test_with_coarse_rows_the_ten_minutes_count_from_the_latest_end(ask, boot, latest, stop):
@@ -379,7 +379,7 @@ def test_the_last_hours_finer_rows_do_not_give_the_row_another_range(ask):
     sim = build_cluster(version=8, now=at(17, 25))
     cut_power(sim, start=at(16, 35), end=at(17, 5) + 10)
     details = ask(sim, "web-00")
-    assert "Between today 16:00 and 17:00 pve2 went down" in details.text
+    assert "Between today 16:00 and 17:05 pve2 went down" in details.text
     assert details.data["machines"][0]["off_since"] == at(16, 35)
     assert_range(ask, sim, "between 16:00 and 17:05 (1 h to 19 min ago)")
 
@@ -453,8 +453,10 @@ def test_a_node_that_is_still_cut_off_went_offline_and_its_guests_did_not_stop(a
     sim = build_cluster()
     cut_power(sim, end=FOREVER)  # the serving node has the same responses
     overview = ask(sim)
-    assert overview.data["done"] == ["About 16:30 pve2 went offline without a shutdown on record."]
-    assert "Contact with pve2 was lost at about 16:30" in overview.text
+    assert overview.data["done"] == [
+        "About 16:30 the metrics of pve2 ended, and it is now offline without a shutdown on record."
+    ]
+    assert "The metrics of pve2 ended at about 16:30" in overview.text
     (machine,) = ask(sim, "web-00").data["machines"]
     assert machine["status"] == "unknown"
     assert "off_since" not in machine

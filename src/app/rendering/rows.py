@@ -230,10 +230,10 @@ def _format_status(machine: Machine) -> str:
 def _format_details_column(machine: Machine) -> str:
     """Format the last column of a machine's row: its lock, task, HA state, disks, tags and pool."""
     lock = machine.lock and f"locked ({machine.lock})"
-    if machine.status == "stopped" and machine.lock == "suspended":
-        lock = "hibernated, resumes when started"
-    elif machine.lock_without_task:
+    if machine.lock_without_task:
         lock = f"{lock} but no task is running"
+    elif machine.status == "stopped" and machine.lock == "suspended":
+        lock = "hibernated, resumes when started"
     task = None
     if machine.task:
         may_be_ha = machine.managed and machine.task.user == ROOT_USER
@@ -266,7 +266,10 @@ def _format_fullest_disk(machine: Machine) -> str:
 def _format_remarks(machine: Machine) -> list[str]:
     """Describe a machine's last stop, its failed start and its pending changes."""
     remarks = []
-    if machine.off_since_time or machine.stopped_by:
+    if machine.off_since_time and not machine.off_since_is_estimate:
+        stop = join_present(machine.off_since_time, machine.stopped_by)
+        remarks.append(f"Last stop on record: {stop}")
+    elif machine.off_since_time or machine.stopped_by:
         stopped = join_present("Stopped", machine.off_since_time, separator=" since ")
         remarks.append(join_present(stopped, machine.stopped_by, separator=": "))
     if machine.start_error:

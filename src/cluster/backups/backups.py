@@ -15,6 +15,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from ..history.lifetimes import was_on_node_at
+from ..tasks.backup_targets import DEFAULT_TARGET, parse_directory
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult, parse_storage_name
@@ -45,7 +46,7 @@ BackupJobRow = TypedDict(
     total=False,
 )
 
-JOB_DEFAULTS = {"enabled": 1, "remove": 1, "storage": "local"}
+JOB_DEFAULTS = {"enabled": 1, "remove": 1}
 BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint(
     "cluster/backup",
     "backup jobs",
@@ -72,7 +73,7 @@ class BackupJob:
     id: str
     name: str  # the ID and the comment. Example: nightly ("Offsite copies")
     enabled: bool
-    storage: str
+    target: str  # see tasks/backup_targets
     machines: list[Machine]
     row: BackupJobRow
     due_times: frozenset[int]  # those of the last three months that Proxmox lists
@@ -84,7 +85,7 @@ class BackupJob:
         return 0 <= task.start_time - self.last_due < JOB_START_TOLERANCE
 
 
-DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and storage
+DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and target
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
@@ -95,12 +96,12 @@ def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[Ba
 
 
 def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
-    """Return the backup job that was due most recently for each (vm_id, storage) pair.
+    """Return the backup job that was due most recently for each (vm_id, target) pair.
 
     Disabled jobs are ignored.
     """
     return {
-        (machine.vm_id, job.storage): (job, machine)
+        (machine.vm_id, job.target): (job, machine)
         for job in sorted(jobs, key=lambda job: job.last_due)
         for machine in job.machines
         if job.enabled
@@ -130,15 +131,15 @@ def probe_lone_guest_of_job(
     return any(
         [m.vm_id for m in on_node if job_includes_machine(row, m)] == [task.vm_id]
         for row in reader.fetch_list(BACKUP_JOBS)
-        if row["storage"] == log.storage
+        if get_job_target(row) in log.targets
     )
 
 
 def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
-    """Whether a task has a job's node, storage and selection of machines."""
+    """Whether a task has a job's node, target and selection of machines."""
     if job.get("node") not in (None, "", log.task.node):
         return False
-    if job["storage"] != log.storage:
+    if get_job_target(job) not in log.targets:
         return False
     logged = _parse_command(log.command)
     if job.get("pool"):
@@ -151,6 +152,11 @@ def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
 def command_includes_machine(log: BackupLog, machine: Machine) -> bool:
     """Whether the command line in a log selects a machine."""
     return job_includes_machine(_parse_command(log.command), machine)
+
+
+def parse_selection(log: BackupLog) -> tuple[object, ...]:
+    """Return a key that is equal for the logs whose commands select the same machines."""
+    return tuple(_parse_command(log.command).values())
 
 
 def _parse_command(command: str) -> BackupJobRow:
@@ -177,10 +183,10 @@ def probe_backup_covered(
         return False
     if log and log.command:
         return command_includes_machine(log, machine)
-    storage = parse_storage_name([task.status or ""]) or (log and log.storage)
+    target = parse_storage_name([task.status or ""]) or (log and log.target)
     jobs = history.reader.fetch_list(BACKUP_JOBS)
     on_node = [job for job in jobs if job.get("node") in (None, "", task.node)]
-    jobs = [job for job in on_node if job["storage"] == storage] or jobs
+    jobs = [job for job in on_node if get_job_target(job) == target] or jobs
     return any(job_includes_machine(job, machine) for job in jobs)
 
 
@@ -195,6 +201,12 @@ def probe_no_enabled_job(reader: ClusterReader) -> bool:
 
 def get_job_name(row: BackupJobRow) -> str:
     return sanitize(row.get("comment") or row.get("id"), 60)
+
+
+def get_job_target(row: BackupJobRow) -> str:
+    if dumpdir := row.get("dumpdir"):
+        return parse_directory(dumpdir)
+    return row.get("storage") or DEFAULT_TARGET
 
 
 def build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
@@ -259,7 +271,7 @@ def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]
         id=job_id,
         name=f"{job_id} ({quote(comment)})" if comment else job_id,
         enabled=parse_bool(row["enabled"]),
-        storage=row["storage"],
+        target=get_job_target(row),
         machines=[machine for machine in machines if job_includes_machine(row, machine)],
         row=row,
         due_times=frozenset(due_times),
@@ -295,16 +307,16 @@ def _parse_vm_ids(text: str | int | None) -> frozenset[int]:
 
 
 def get_backup_results(
-    logs: Iterable[BackupLog], vm_id: int, storage: str = ANY_STORAGE
+    logs: Iterable[BackupLog], vm_id: int, target: str = ANY_STORAGE
 ) -> list[BackupResult]:
-    """Return a machine's results from the given logs, optionally for only one storage.
+    """Return a machine's results from the given logs, optionally for only one target.
 
     The results are in the same order as `logs`.
     """
     return [
         log.results[vm_id]
         for log in logs
-        if vm_id in log.results and storage in (ANY_STORAGE, log.storage)
+        if vm_id in log.results and (target == ANY_STORAGE or target in log.targets)
     ]
 
 

@@ -13,7 +13,13 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
 from ...transport.values import parse_bool, parse_int
-from .backups import BackupJobRow, fetch_enabled_jobs, get_job_name, job_includes_machine
+from .backups import (
+    BackupJobRow,
+    fetch_enabled_jobs,
+    get_job_name,
+    get_job_target,
+    job_includes_machine,
+)
 
 Retention = dict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
 
@@ -42,6 +48,8 @@ def explain_retention(
 
     Without `reads_storage`, the storage's own retention is not requested.
     """
+    if parse_bool(job.get("protected")) and not job.get("dumpdir"):  # only a storage can do that
+        return "protects its backups from pruning"
     setting = _explain_setting(reader, job, reads_storage)
     retention = _fetch_retention(reader, job, reads_storage)
     pruning = []
@@ -75,8 +83,10 @@ def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
         types = {
             row.get("storage"): row.get("plugintype") for row in reader.fetch_list(CLUSTER_STORAGE)
         }
-        return _format_retention(retention, types.get(job["storage"]))
-    if not reads_storage:
+        return _format_retention(retention, types.get(get_job_target(job)))
+    if job.get("dumpdir"):
+        return "sets no retention"
+    if not (reads_storage and job.get("storage")):
         return "sets no retention (its storage may)"
     storage = _fetch_storage_config(reader, job)
     if retention := _parse_retention(storage):
@@ -90,12 +100,10 @@ def _fetch_jobs_with_same_backups(
     reader: ClusterReader, job: BackupJobRow, machines: Collection[Machine]
 ) -> list[BackupJobRow]:
     """Proxmox prunes all of a guest's backups on a storage, whichever job made them (VZDump.pm)."""
-    if parse_bool(job.get("protected")):
-        return []
     return [
         other
         for other in fetch_enabled_jobs(reader)
-        if (other["storage"], other.get("dumpdir")) == (job["storage"], job.get("dumpdir"))
+        if get_job_target(other) == get_job_target(job)
         if other["id"] != job["id"]
         if any(job_includes_machine(job, m) and job_includes_machine(other, m) for m in machines)
     ]
@@ -118,7 +126,7 @@ def _fetch_retention(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
 
 def _fetch_storage_config(reader: ClusterReader, job: BackupJobRow) -> StorageConfig:
     configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
-    return configs.get(job["storage"], {})
+    return configs.get(get_job_target(job), {})
 
 
 def _parse_job_retention(job: BackupJobRow) -> Retention:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
 from ...transport.reader import ClusterReader
+from ..tasks.backup_targets import DEFAULT_TARGET
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.vzdump_log import parse_storage_name
@@ -26,6 +27,7 @@ from .backups import (
     BackupJobRow,
     build_schedule_endpoints,
     fetch_enabled_jobs,
+    get_job_target,
 )
 
 Slot = tuple[int, int, int]  # a weekday, an hour and a minute in local time
@@ -160,11 +162,12 @@ def _find_due_times(
 
     A task's ID is no evidence: if a node has only one of a job's guests, the task has its ID.
     """
+    target = get_job_target(job)
     return {
         task: due
         for task in tasks
         if job.get("node") in (None, "", task.node)
-        if parse_storage_name([str(task.status)]) in ("", job["storage"])
+        if target == DEFAULT_TARGET or parse_storage_name([str(task.status)]) in ("", target)
         if (due := _find_due_time(task, slots, times))
     }
 

@@ -18,6 +18,7 @@ from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..history.lifetimes import get_lifetime, owns_backup
 from ..history.runs import list_backup_jobs
+from ..tasks.backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
@@ -38,7 +39,7 @@ from .runs import fetch_runs_of_other_jobs
 # an hourly job for other machines leaves 24 logs between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
-Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and storage
+Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and target
 
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
@@ -89,7 +90,7 @@ def fetch_backup_logs(
     if on_any_storage or not due:
         required.update((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id)
     required |= _list_failures(logs, tasks_by_vm_id)  # each is reported with the last good backup
-    searches = {(vm_id, storage): tasks_by_vm_id[vm_id] for vm_id, storage in required}
+    searches = {(vm_id, target): tasks_by_vm_id[vm_id] for vm_id, target in required}
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=False)
     return _filter_and_sort(history, logs, machines)
 
@@ -110,8 +111,8 @@ def fetch_logs_of_last_results(
     logs = _fetch_latest_logs(history.reader, [recent])
     slow_nodes = _list_slow_nodes(logs)
     searches = {
-        (vm_id, storage): [task for task in tasks_by_vm_id[vm_id] if task.node not in slow_nodes]
-        for vm_id, storage in due.keys() | _list_failures(logs, tasks_by_vm_id)
+        (vm_id, target): [task for task in tasks_by_vm_id[vm_id] if task.node not in slow_nodes]
+        for vm_id, target in due.keys() | _list_failures(logs, tasks_by_vm_id)
         if vm_id in tasks_by_vm_id
     }
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=True)
@@ -120,7 +121,7 @@ def fetch_logs_of_last_results(
 
 def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, str]]:
     return {
-        (vm_id, log.storage)
+        (vm_id, log.target)
         for log in logs.values()
         for vm_id, result in log.results.items()
         if vm_id in vm_ids and not result.is_good
@@ -155,13 +156,40 @@ def _filter_and_sort(
     history: TaskHistory, logs: dict[Task, BackupLog], machines: Collection[Machine]
 ) -> list[BackupLog]:
     machines_by_id = {machine.vm_id: machine for machine in machines}
-    filtered_logs = [_filter_log_to_machines(log, machines_by_id, history) for log in logs.values()]
     # Jobs that are due together start in the same second, but vzdump's lock runs them in turn.
-    return sorted(
-        filtered_logs,
+    newest_first = sorted(
+        logs.values(),
         key=lambda log: (log.task.start_time, log.task.is_running, log.task.end_time),
         reverse=True,
     )
+    return [
+        _filter_log_to_machines(log, machines_by_id, history)
+        for log in _merge_local_with_default(newest_first)
+    ]
+
+
+def _merge_local_with_default(logs: list[BackupLog]) -> list[BackupLog]:
+    """Treat "local" and a node's default storage as one, if the newest evidence shows that."""
+    defaults = [log for log in logs if DEFAULT_TARGET in log.targets]
+    # A good backup has logged its archive's path. One that failed early shows nothing.
+    elsewhere = {
+        log.task
+        for log in defaults
+        if not log.storage and any(result.is_good for result in log.results.values())
+    }
+    is_local_by_node = {
+        log.task.node: bool(log.storage)
+        for log in reversed(defaults)
+        if log.storage or log.task in elsewhere
+    }
+    return [
+        log._replace(targets=LOCAL_AS_DEFAULT)
+        if is_local_by_node.get(log.task.node)
+        and log.target in LOCAL_AS_DEFAULT
+        and log.task not in elsewhere
+        else log
+        for log in logs
+    ]
 
 
 def _fetch_latest_logs(
@@ -200,13 +228,13 @@ def _advance_searches(
     """
     slow_nodes = _list_slow_nodes(logs)
     remaining = {}
-    for (vm_id, storage), tasks in searches.items():
+    for (vm_id, target), tasks in searches.items():
         if not tasks:
             continue
-        batch = batches[vm_id, storage]
-        results = get_backup_results([logs[task] for task in batch], vm_id, storage)
+        batch = batches[vm_id, target]
+        results = get_backup_results([logs[task] for task in batch], vm_id, target)
         wanted = results[0] if results and stops_at_failure else find_last_good_backup(results)
-        remaining[vm_id, storage] = [
+        remaining[vm_id, target] = [
             task
             for task in tasks[len(batch) :]
             if task.end_time >= wanted.end_time and task.node not in slow_nodes

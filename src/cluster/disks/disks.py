@@ -31,6 +31,7 @@ DiskRow = TypedDict(
         "wwn": str,
         "by_id_link": str,  # a path in /dev/disk/by-id; only for ATA, SCSI and NVMe
         "type": str,
+        "transport": str,  # since Proxmox VE 9.3, which omits NVMe over TCP or RDMA
         "size": Number,
         "health": str,
         "wearout": Number,

@@ -8,7 +8,6 @@ Known limits:
   rows are too coarse to rule out hours or, in Proxmox VE 8, days.
 - A successful shutdown is not compared with RRD data, which would cost requests on a healthy
   cluster. It therefore excuses a guest that was started outside Proxmox since, as by lxc-start.
-- A stopped VM with the lock `suspended` counts as hibernated, even if it ran with a leftover lock.
 - A Stop that is sent to a dead VM counts as a request to stay off a day later.
 - A shutdown by a stop mode backup or by the node is no excuse, because the machine should have come
   back. Nor is a user's shutdown before a node's reboot, if the bulk start then hangs.
@@ -31,6 +30,7 @@ from ..history.stops import (
     Stop,
     StopCause,
     list_failures_before,
+    probe_hibernated,
 )
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
@@ -95,7 +95,7 @@ def _probe_about_to_start(history: TaskHistory, machine: Machine) -> bool:
 def _probe_request_to_stay_off(history: TaskHistory, stop: Stop) -> bool:
     if request := fetch_request_to_stay_off(history, stop):
         return not _probe_stopped_for_reboot(history, stop, request)
-    return not stop.task and stop.machine.lock == "suspended"
+    return not stop.task and probe_hibernated(history, stop)
 
 
 def fetch_request_to_stay_off(history: TaskHistory, stop: Stop) -> Task | None:

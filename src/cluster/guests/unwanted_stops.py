@@ -183,7 +183,9 @@ def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
 
 def is_undated(history: TaskHistory, stop: Stop) -> bool:
     """Whether only more RRD data can show if a machine has run, and when it stopped."""
-    if find_run_after_rollback(history, stop):
+    # The task of a resume fails if the saved memory cannot be freed, although the VM runs.
+    may_have_resumed = stop.failed_start and stop.machine.lock == "suspended"
+    if may_have_resumed or find_run_after_rollback(history, stop):
         return True
     return not (stop.time or stop.outdated or _is_gap(history, stop))
 

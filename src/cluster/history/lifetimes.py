@@ -2,6 +2,9 @@
 
 Proxmox offers the lowest free ID for a new machine, so IDs are often reused. Tasks, backups and RRD
 data are all filed under the ID.
+
+The `rtime` of Proxmox VE 9.3 is not the time of a guest's creation: an older guest gets it when its
+configuration is first written after the upgrade.
 """
 
 import math
@@ -169,14 +172,7 @@ def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
             lifetimes.append(Lifetime(vm_id, start, task.end_time, tasks, task))
             start = task.end_time
             tasks = []
-
-    current = Lifetime(vm_id, start, math.inf, tasks)
-    created = history.creation_times.get(vm_id, 0)
-    if created > start and not (current.origin and current.origin.end_time >= int(created)):
-        older = [task for task in tasks if 0 < task.end_time < created]
-        lifetimes.append(Lifetime(vm_id, start, created, older))
-        current = Lifetime(vm_id, created, math.inf, [task for task in tasks if task not in older])
-    return [*lifetimes, current]
+    return [*lifetimes, Lifetime(vm_id, start, math.inf, tasks)]
 
 
 def _proves_existence(task: Task) -> bool:

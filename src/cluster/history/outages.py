@@ -34,7 +34,7 @@ class Onset(Enum):
     """What is known about the beginning of an outage, and so what its window means."""
 
     SHUTDOWN = auto()  # the start of the stopall task
-    AT_LAST_ROW = auto()  # the node went down, or offline, when its metrics ended
+    AT_LAST_ROW = auto()  # the node went down when its metrics ended, or is still offline
     AFTER_LAST_ROW = auto()  # the metrics ended in the window, but the node may have run on
     AFTER_LAST_TASK = auto()  # no row is known since the previous boot, so the window is wide
 
@@ -111,11 +111,8 @@ def probe_offline_at(history: TaskHistory, node: str, time: float) -> bool:
     return any(outage.silent_since <= time for outage in outages)
 
 
-def fetch_contact_losses(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:
-    """Return when offline nodes were lost, if RRD data shows that and no shutdown is listed.
-
-    A task reaches /cluster/tasks through corosync, so a later one proves later contact.
-    """
+def fetch_ends_of_metrics(history: TaskHistory, nodes: Iterable[str]) -> dict[str, StopWindow]:
+    """Return when the metrics of offline nodes ended, unless a shutdown or a task followed."""
     reader = history.reader
     lost = [(node, None) for node in nodes if not fetch_last_shutdown(reader, node)]
     outages = _fetch_losses(history, lost, list(choose_timeframes(reader.now, 0)))
@@ -186,7 +183,10 @@ def _classify_loss(
     sign = _find_sign_of_life(history, node, last_row, boot)
     if sign or (boot and not _is_quick_boot(history, last_row, boot)):
         return Outage(node, Onset.AFTER_LAST_ROW, last_row.measurement, boot, sign_of_life=sign)
-    return Outage(node, Onset.AT_LAST_ROW, stop.cut_off, boot)
+    window = stop.cut_off
+    if boot and not window.is_exact:  # a coarse row can end long before the node went down
+        window = window._replace(latest=boot.time)
+    return Outage(node, Onset.AT_LAST_ROW, window, boot)
 
 
 def _is_quick_boot(history: TaskHistory, window: StopWindow, boot: Boot) -> bool:

@@ -58,7 +58,7 @@ from .runs import (
     is_instant,
     list_backup_jobs,
 )
-from .stop_times import RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
+from .stop_times import MAX_EXACT_WINDOW, RRD_TOLERANCE, StopQuery, StopWindow, fetch_stop_windows
 
 # These tasks stop a machine without a separate stop task, and may fail to start it again.
 STOP_AND_START_TASK_TYPES = ("vzmigrate", "vzreboot", "qmrollback", "vzrollback")
@@ -100,7 +100,7 @@ class Stop(NamedTuple):
         failed_start: A stopped machine's last start, if it failed and no run has followed.
         may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
         time_range: Set if the machine may have run until its node's unclean boot, or if its QEMU
-            may have outlasted it. `time` is then only that of its last RRD row.
+            may have outlasted it. `time` is then that of its last RRD row, or of a failed shutdown.
     """
 
     machine: Machine
@@ -369,12 +369,23 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
         time = task.start_time
     if not task:
         return Stop(machine, run, StopCause.UNKNOWN)
-    off_time = _find_end_of_shutdown(history, machine, time)
+    stop = Stop(
+        machine, run, StopCause.BY_TASK, _find_end_of_shutdown(history, machine, time), task
+    )
     for job in history.list_jobs(run.node):
         if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
             boot_time = fetch_boot_time_after_step(history, task)
-            return Stop(machine, run, StopCause.IN_BULK, off_time, task, boot_time)
-    return Stop(machine, run, StopCause.BY_TASK, off_time, task)
+            stop = stop._replace(cause=StopCause.IN_BULK, node_boot_time=boot_time)
+            return _add_range_of_failed_shutdown(stop, task) if task.failed and boot_time else stop
+    return stop
+
+
+def _add_range_of_failed_shutdown(stop: Stop, task: Task) -> Stop:
+    """The guest went off by its node's boot, at which an interrupted task gets its end."""
+    has_timed_out = task.status in SHUTDOWN_TIMEOUT_STATUSES
+    span = Span(task.end_time if has_timed_out else task.start_time, stop.node_boot_time)
+    time_range = span if span.duration > MAX_EXACT_WINDOW else None
+    return stop._replace(time=int(span.start), time_range=time_range)
 
 
 def _find_end_of_shutdown(history: TaskHistory, machine: Machine, start_time: int) -> int:
@@ -417,7 +428,7 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     stop = stop._replace(time_range=_fetch_time_range(history, run, window))
     if _may_lack_stop_task(history, run, window):
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
-    if machine.lock == "suspended" and is_last:  # a VM never hibernates without a task
+    if is_last and probe_hibernated(history, stop):
         return _fetch_stop_of_unrecorded_run(history, stop, window) or stop
 
     boot_time, has_node_shut_down = _fetch_boot_after_stop(history, machine, run, window)
@@ -438,6 +449,24 @@ def _fetch_stop_without_task(history: TaskHistory, stop: Stop, window: StopWindo
     if not (window.time or run in fetch_runs(history, machine)):
         return _classify_stop_without_run(history, stop, window)
     return _fetch_task_behind_stop(history, stop._replace(node_boot_time=boot_time), window)
+
+
+def probe_hibernated(history: TaskHistory, stop: Stop) -> bool:
+    """Whether a VM has the lock of a hibernation, and is not known to have run since.
+
+    A resume that cannot free the saved memory leaves the lock on a running VM (`vm_start_nolock` in
+    QemuServer.pm). A VM never hibernates without a task, so a stop without one is none.
+    """
+    machine = stop.machine
+    if machine.lock != "suspended":
+        return False
+    if not (stop.window and (stop.time or stop.run in fetch_runs(history, machine))):
+        return True
+    since = stop.window.earliest - RRD_TOLERANCE
+    return history.find_start_of_record([machine.node]) > since or any(
+        task.operation is Operation.HIBERNATE and task.overlaps(since, math.inf)
+        for task in get_lifetime(history, machine).tasks
+    )
 
 
 def _fetch_time_range(history: TaskHistory, run: Run, window: StopWindow) -> Span | None:

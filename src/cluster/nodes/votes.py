@@ -23,7 +23,8 @@ COROSYNC_NODES: Endpoint[list[CorosyncNode]] = Endpoint(
     "cluster/config/nodes", NO_GAP, DETAIL_TIMEOUT
 )
 # The response describes only the serving node's own link to the QDevice. It is {} if there is no
-# QDevice, and also if that node does not run corosync-qdevice.
+# QDevice, and also if that node does not run corosync-qdevice. It does not name that node, and a
+# load balancer can send each request to another one.
 QDEVICE: Endpoint[QDeviceStatus] = Endpoint("cluster/config/qdevice", "QDevice")
 QDEVICE_CONNECTED = "Connected"
 DEFAULT_QDEVICE_ALGORITHM = "Fifty-Fifty split"  # ffsplit

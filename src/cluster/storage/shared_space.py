@@ -34,6 +34,7 @@ ROOT_DISK = "root disk"  # as a storage name; every start writes its task log th
 # The installer puts the root disk and the storage "local" on this pool.
 ROOT_POOL = "rpool"
 DEFAULT_STORAGE_PATH = "/var/lib/vz"
+BACKUP_SERVER_PORT = 8007
 # A node measures its storages one after the other, so their free space can differ slightly.
 MAX_FREE_SPACE_DIFFERENCE = 16 << 20  # bytes
 MAX_FREE_SPACE_DRIFT = 1 << 30  # between a live figure and that of pvestatd, while a pool fills
@@ -209,7 +210,9 @@ def _fetch_space(
     """Identify a storage's datastore, or the CRUSH rules that choose the OSDs for its pools."""
     config = configs.get(storage.storage, {})
     if "datastore" in config:
-        return {(config["server"], config["datastore"])}
+        return {
+            (config["server"], int(config.get("port", BACKUP_SERVER_PORT)), config["datastore"])
+        }
     pools = fetch_ceph_pools_by_storage(reader).get(storage.storage)
     if not (pools and (host := fetch_ceph_host(reader))):
         return set()

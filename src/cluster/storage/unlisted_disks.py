@@ -9,8 +9,9 @@ one. That has these limits:
   listed disks are NVMe or have the vendor ATA, as SATA disks do. One that begins with `usb-ATA_` is
   missed beside a SATA disk too.
 - Proxmox lists neither iSCSI LUNs nor optical drives. So a LUN that is passed through as /dev/sdX
-  without `shared=1` looks lost, and so does an optical drive without `media=cdrom`. Whether Proxmox
-  lists NVMe over a network has not been verified.
+  without `shared=1` looks lost, and so does an optical drive without `media=cdrom`.
+- Proxmox VE 9.3 does not list NVMe over TCP or RDMA. A lost local NVMe disk is missed there if it
+  has `shared=1` or an `nvme-uuid.` ID. That older versions list such disks is not verified.
 - Only a list with details judges a VM whose first passed-through disk is still a pending change.
 
 The gate lets a confirmation pass an unanswered list with SMART. If zpool has just begun to hang,
@@ -41,6 +42,8 @@ from .disk_lists import prefetch_disk_lists
 # SAS disk begins with 5, and that of an iSCSI LUN usually with 6.
 KERNEL_PATH = re.compile(r"/dev/(sd|nvme)\w+")
 ID_PATH = re.compile(r"/dev/disk/by-id/(ata-|nvme-|usb-|wwn-0x5|scsi-35).+")
+NVME_PATH = re.compile(r"/dev/(disk/by-id/)?nvme.+")
+NVME_UUID_PREFIX = "/dev/disk/by-id/nvme-uuid."  # typical of a namespace on a network
 # An optical drive has an `ata-` or `usb-` ID too, which nearly always has one of these.
 OPTICAL_MODEL = re.compile(r"DVD|BD[-_]R|CD[-_]?R|DRW|_BW-|ATAPI|Slimtype")
 
@@ -50,6 +53,7 @@ class NeededDisk(NamedTuple):
 
     vm: Machine
     device: Device
+    may_be_remote: bool = False  # an unlisted NVMe disk, which may work over a network
 
 
 def fetch_needed_disks(reader: ClusterReader, machines: list[Machine]) -> list[NeededDisk]:
@@ -104,7 +108,8 @@ def fetch_missing_disk_ids(
     if not needed or is_timeout(reader.fetch(VOLUME_GROUPS, machine.node)):
         return []
     rows = reader.peek(LIVE_DISK_LIST, machine.node)
-    return [disk.device for disk in _select_unlisted(needed, rows or []) or []]
+    unlisted = _select_unlisted(needed, rows or []) or []
+    return [disk.device for disk in unlisted if not disk.may_be_remote]
 
 
 def get_cached_disk_lists(reader: ClusterReader, node: str) -> list[list[DiskRow]]:
@@ -150,7 +155,17 @@ def _fetch_live_list(reader: ClusterReader, node: str) -> list[DiskRow]:
 def _select_unlisted(needed: list[NeededDisk], rows: list[DiskRow]) -> list[NeededDisk] | None:
     if not rows:  # an empty list proves nothing
         return None
-    return [disk for disk in needed if not any(_may_be(disk.device.name, row) for row in rows)]
+    omits_remote_nvme = any("transport" in row for row in rows)
+    unlisted = []
+    for disk in needed:
+        path = disk.device.name
+        may_be_remote = omits_remote_nvme and bool(NVME_PATH.fullmatch(path))
+        looks_remote = may_be_remote and (
+            disk.device.is_shared or path.startswith(NVME_UUID_PREFIX)
+        )
+        if not (looks_remote or any(_may_be(path, row) for row in rows)):
+            unlisted.append(disk._replace(may_be_remote=may_be_remote))
+    return unlisted
 
 
 def _may_be(path: str, disk: DiskRow) -> bool:

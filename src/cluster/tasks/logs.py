@@ -59,6 +59,6 @@ def fetch_vzdump_logs(
         for task in tasks
     }
     return {
-        task: BackupLog(task, "", {}, "", set(), log) if isinstance(log, ProxmoxError) else log
+        task: BackupLog(task, (), {}, "", set(), log) if isinstance(log, ProxmoxError) else log
         for task, log in reader.fetch_many(endpoints).items()
     }

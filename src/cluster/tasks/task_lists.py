@@ -13,9 +13,8 @@ from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.endpoints import RESOURCES
 from ...transport.reader import ClusterReader
-from ...transport.values import parse_number, parse_rows
+from ...transport.values import parse_rows
 from .logs import fetch_vzdump_logs
 from .task import Task, parse_task
 from .task_types import Operation
@@ -115,7 +114,6 @@ class TaskHistory:
     Attributes:
         running: The running tasks, newest first.
         waiting: The running backups that are waiting for another backup to finish.
-        creation_times: When each machine was created or restored; since Proxmox VE 9.3.
         is_empty: /cluster/tasks failed or is empty, so the running tasks are unknown.
         is_hidden: The token may lack Sys.Audit. It then sees only its own tasks on each node.
         horizon: The start of the period that the call is about. Older runs are not derived.
@@ -127,7 +125,6 @@ class TaskHistory:
         reader: ClusterReader,
         recent: Iterable[Task],
         indexes: Mapping[str, NodeTaskIndex],
-        creation_times: Mapping[int, float],
         waiting: Collection[Task] = (),
         horizon: float = 0,
     ) -> None:
@@ -135,7 +132,6 @@ class TaskHistory:
         recent = sorted(recent, key=lambda task: -task.start_time)
         self.reader = reader
         self.indexes = indexes
-        self.creation_times = creation_times
         self.running = [task for task in recent if task.is_running]
         self.waiting = waiting
         self.horizon = horizon
@@ -262,26 +258,18 @@ def fetch_history(
     recent = [logs[task].task if task in logs else task for task in recent]
     waiting = [task for task, log in logs.items() if log.is_waiting]
     indexes = _fetch_indexes(reader, nodes)
-    return TaskHistory(reader, recent, indexes, _fetch_creation_times(reader), waiting, horizon)
+    return TaskHistory(reader, recent, indexes, waiting, horizon)
 
 
 def fetch_node_history(reader: ClusterReader, nodes: Collection[str]) -> TaskHistory:
     """Fetch only the nodes' own task lists, for a caller that must not wait for /cluster/tasks."""
     reader.prefetch(NODE_TASKS, nodes=nodes)
-    return TaskHistory(reader, [], _fetch_indexes(reader, nodes), _fetch_creation_times(reader))
+    return TaskHistory(reader, [], _fetch_indexes(reader, nodes))
 
 
 def _fetch_indexes(reader: ClusterReader, nodes: Collection[str]) -> dict[str, NodeTaskIndex]:
     responses = {node: reader.fetch(NODE_TASKS, node) for node in nodes}
     return {node: index for node, index in responses.items() if isinstance(index, NodeTaskIndex)}
-
-
-def _fetch_creation_times(reader: ClusterReader) -> dict[int, float]:
-    return {
-        int(row["vmid"]): (parse_number(row["rtime"]) or 0) / 1000
-        for row in reader.fetch_list(RESOURCES)
-        if "rtime" in row
-    }
 
 
 def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:

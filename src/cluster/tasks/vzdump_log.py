@@ -9,12 +9,13 @@ from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...text.times import MINUTE
 from ...transport.values import parse_text
+from .backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, get_storage_name, parse_directory
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
-# The logged command line omits --stdout.
-NO_STORAGE_LINE = re.compile(r"( --dumpdir |^INFO: sending archive to stdout)")
+DUMPDIR_OPTION = re.compile(r" --dumpdir ('[^']*'|\S+)")
+STDOUT_LINE = "INFO: sending archive to stdout"  # the logged command line omits --stdout
 COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
@@ -104,7 +105,7 @@ class BackupLog(NamedTuple):
     """The parsed log of a backup task."""
 
     task: Task
-    storage: str  # empty if the task wrote to no storage, or failed before it logged one
+    targets: tuple[str, ...]  # the names of its target, the most exact first; none if unknown
     results: dict[int, BackupResult]  # by vm_id
     error: str  # why the whole task failed; it may not have reached all of its machines
     stopped_ids: set[int]  # the machines that the backup shut down, or tried to (stop mode)
@@ -117,7 +118,16 @@ class BackupLog(NamedTuple):
     progress: str = ""  # that machine's last progress line, if it has one
     failed_notification_targets: tuple[str, ...] = ()
     is_stopping_guest: bool = False  # the log ends with the attempt to shut `current_id` down
-    is_storage_certain: bool = False  # "local" can be a guess: vzdump.conf may set another default
+
+    @property
+    def target(self) -> str:
+        """Empty if the task wrote to stdout, or has not logged its target."""
+        return self.targets[0] if self.targets else ""
+
+    @property
+    def storage(self) -> str:
+        """Empty unless the log names or proves a storage."""
+        return get_storage_name(self.target)
 
     @property
     def is_scheduled(self) -> bool:
@@ -150,9 +160,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     lines = parse_log_lines(data)
     results, section, start_time = _parse_finished_sections(task, lines)
     task = _end_stale_task(task, lines, results)
-    uses_default = results and not _find_first(NO_STORAGE_LINE, lines)
-    named_storage = parse_storage_name(lines)
-    storage = named_storage or ("local" if uses_default else "")
+    command = _find_first(COMMAND_LINE, lines)
+    targets = _parse_targets(command, lines, has_results=bool(results))
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
@@ -162,20 +171,29 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         results[vm_id] = result._replace(start_time=start_time)
     return BackupLog(
         task,
-        storage,
+        targets,
         results,
         error="" if task.status == "job errors" else error,
         stopped_ids=_parse_stopped_ids(lines),
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
-        command=_find_first(COMMAND_LINE, lines),
+        command=command,
         current_id=vm_id,
         has_waited=LOCK_ACQUIRED_LINE in lines,
         current_start=_parse_start(section),
         progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
         failed_notification_targets=tuple(FAILED_NOTIFICATION_LINE.findall("\n".join(lines))),
         is_stopping_guest=lines[-1:] == [GUEST_STOP_LINE],
-        is_storage_certain=bool(named_storage) or DEFAULT_DUMP_DIRECTORY in "\n".join(lines),
     )
+
+
+def _parse_targets(command: str, lines: list[str], has_results: bool) -> tuple[str, ...]:
+    if storage := parse_storage_name([command, *lines]):
+        return (storage,)
+    if dumpdir := _find_first(DUMPDIR_OPTION, [command]):
+        return (parse_directory(dumpdir.strip("'")),)
+    if not has_results or STDOUT_LINE in lines:
+        return ()
+    return LOCAL_AS_DEFAULT if DEFAULT_DUMP_DIRECTORY in "\n".join(lines) else (DEFAULT_TARGET,)
 
 
 def _parse_finished_sections(

@@ -4,12 +4,14 @@ from ...cluster.backups.backups import (
     BackupJobRow,
     fetch_enabled_jobs,
     get_job_name,
+    get_job_target,
     job_includes_machine,
 )
 from ...cluster.backups.retention import explain_retention
 from ...cluster.backups.runs import fetch_failed_runs, may_be_stuck
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
+from ...cluster.tasks.backup_targets import format_target
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
@@ -69,7 +71,7 @@ def explain_blocking_backup(history: TaskHistory, task: Task) -> str:
 
 def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:
     """Return the sentence to append to a job's line if it writes to its nodes' root disks."""
-    if job.get("dumpdir"):
+    if not job.get("storage"):
         return ""
     job_nodes = {machine.node for machine in machines if job_includes_machine(job, machine)}
     storages = fetch_node_storages(reader, [])
@@ -116,10 +118,10 @@ def _join_ids(machines: list[Machine]) -> str:
 
 def _format_job(job: BackupJobRow, retention: str, scope: str = "") -> str:
     """Example: Backup job "nightly": storage "pbs", schedule "21:00", keeps daily 7."""
-    target = "dumpdir" if job.get("dumpdir") else "storage"
-    options = (
-        f"{option} {quote(sanitize(value, MAX_OPTION_CHARS))}"
-        for option in (target, "schedule")
-        if (value := job.get(option))
+    schedule = job.get("schedule")
+    options = join_present(
+        format_target(get_job_target(job)),
+        schedule and f"schedule {quote(sanitize(schedule, MAX_OPTION_CHARS))}",
+        retention,
     )
-    return f"Backup job {quote(get_job_name(job))}{scope}: {join_present(*options, retention)}."
+    return f"Backup job {quote(get_job_name(job))}{scope}: {options}."

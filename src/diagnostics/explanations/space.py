@@ -102,14 +102,15 @@ def _join_clauses(clauses: list[str]) -> str:
     return separator.join([*others, f"and {last}"]) if others else last
 
 
-def advise_on_space(group: list[Storage], can_be_trimmed: bool) -> str:
-    """Return a step that finds or adds space. We do not know what could be deleted."""
+def advise_on_space(group: list[Storage], has_thin_containers: bool = False) -> str:
+    """Return a step that finds or adds space. We do not know what could be deleted.
+
+    Only containers are trimmed, because a VM's trim needs the option discard.
+    """
     types = {storage.type for storage in group}
     advice = next((text for type_, text in ADVICE_BY_TYPE.items() if type_ in types), SERVER_ADVICE)
     if "lvmthin" in types and any(map(holds_guest_disks, group)):
         advice += f" {MOVE_ADVICE}"
-    if can_be_trimmed:
-        advice += f" {TRIM_ADVICE}"
-    if "lvmthin" in types and any(map(has_run_out, group)):
-        advice += f" {READ_ONLY_CONTAINER_ADVICE}"
+    if has_thin_containers:
+        advice += f" {READ_ONLY_CONTAINER_ADVICE if any(map(has_run_out, group)) else TRIM_ADVICE}"
     return advice.format(node=group[0].nodes[0])

@@ -84,6 +84,8 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"killed during a bulk shutdown by {task.user}"
     if task and was_killed and stop.cause is StopCause.BY_TASK:
         return f"killed during a shutdown by {format_user(task, stop.machine)}"
+    if task and stop.time_range and stop.cause is StopCause.IN_BULK:
+        return f"went off during or after a bulk shutdown by {task.user}"
     if task and stop.cause is StopCause.IN_BULK:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
     if task and stop.cause is StopCause.BY_TASK:

@@ -107,8 +107,11 @@ def _format_run_times(formatter: NameFormatter, group: EntryGroup) -> str:
     if _format_run_count(group):
         time = group[-1].time
         day = "today " if formatter.is_today(time) else ""
-        text += f", most recently {day}{formatter.times.format_moment(time)}"
         latest = [entry for entry in group if entry.time >= time - MAX_BURST_INTERVAL]
+        text += ", most recently"
+        if _format_status(latest) != _format_status(group):
+            text += f" {_format_status(latest)}"
+        text += f" {day}{formatter.times.format_moment(time)}"
         if format_nodes(latest) != format_nodes(group):
             text += f" on {format_nodes(latest)}"
     return text

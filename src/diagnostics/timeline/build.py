@@ -341,7 +341,7 @@ def _may_be_later_run(later: Entry, run: Entry) -> bool:
 
     A run has no job name if it failed early, or if its log was not read.
     """
-    if run.backup and later.backup and later.backup.storage not in ("", run.backup.storage):
+    if run.backup and later.backup and later.backup.target not in ("", *run.backup.targets):
         return False
     may_be_same_job = later.job == run.job or not (later.job and run.job)
     return may_be_same_job and later.end_time >= run.time

@@ -187,7 +187,7 @@ def _build_action_key(entry: Entry) -> Hashable:
             node,
             entry.is_running,
             is_exact,
-            entry.is_measurement,
+            entry.outage and entry.outage.onset,
             entry.outage and entry.outage.sign_of_life,
         )
     type_info = task.type_info
@@ -220,7 +220,7 @@ def _build_route_or_item_key(entry: Entry) -> Hashable:
     if entry.task and entry.task.operation is Operation.MIGRATE:
         return entry.node, entry.target_node
     machines = entry.has_own_times and frozenset(entry.vm_ids)
-    return entry.details.item, entry.backup and entry.backup.storage, machines
+    return entry.details.item, entry.backup and entry.backup.target, machines
 
 
 def _map_entries_to_predecessors(entries: Iterable[Entry]) -> dict[Entry, Entry]:

@@ -4,7 +4,7 @@ import re
 from urllib.parse import unquote
 
 from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
-from ...cluster.history.outages import SignOfLife
+from ...cluster.history.outages import Onset, SignOfLife
 from ...cluster.tasks.task import ROOT_USER, Task
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
 from ...text.formatting import MAX_NAMES, inflect, join_truncated
@@ -225,8 +225,13 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
     first = group[0]
-    action = "went down" if first.boot else "went offline"
-    text = f"{format_nodes(group)} {action} without a shutdown on record{format_repetitions(group)}"
+    nodes = format_nodes(group)
+    event = f"{nodes} went down" if first.boot else f"{nodes} went offline"
+    if not first.boot and first.outage and first.outage.onset is Onset.AT_LAST_ROW:
+        # If pvestatd hung, the node can have been online for hours more.
+        subject = inflect({entry.node for entry in group}, "it is", "they are")
+        event = f"the metrics of {nodes} ended, and {subject} now offline"
+    text = f"{event} without a shutdown on record{format_repetitions(group)}"
     if first.boot and first.outlasts_period:
         text += f", and booted again {_format_later_moment(formatter, first, first.boot.time)}"
     subtasks = [subtask for entry in group for subtask in entry.subtasks]

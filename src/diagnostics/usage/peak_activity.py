@@ -58,7 +58,9 @@ def explain_tasks(history: TaskHistory, machines: list[Machine], peak: Peak) -> 
             f"{running} The task history of {peak.node} is incomplete for that time, so an ID may "
             "have belonged to another machine."
         ).strip()
-    return running or ("Only short tasks ran." if seconds_by_task else "No task was running.")
+    # The history omits console sessions, in which somebody can cause any load.
+    others = "only short tasks ran" if seconds_by_task else "no task was running"
+    return running or f"Apart from any consoles and shells, {others}."
 
 
 def _is_on_node(history: TaskHistory, task: Task, node: str) -> bool:

@@ -37,7 +37,7 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     if reboot.lacks_quorum:  # some votes are missing that we cannot see
         return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
     # pvecm status counts the QDevice's vote even if the reboot would take the QDevice down.
-    place_check = _advise_on_place(qdevice) if qdevice and votes.rests_on_qdevice else ""
+    place_check = _advise_on_place(reboot, qdevice) if qdevice and votes.rests_on_qdevice else ""
     if doubt := _explain_doubt(reboot, votes):
         return Advice(risks=[join_present(unknown, doubt, place_check, separator=" ")])
     text = join_present(
@@ -60,12 +60,17 @@ def _describe_lost_qdevice(reboot: Reboot, qdevice: QDeviceHost | None) -> str:
     return f"The QDevice runs {place}, so its vote goes down with the node{condition}."
 
 
-def _advise_on_place(qdevice: QDeviceHost) -> str:
+def _advise_on_place(reboot: Reboot, qdevice: QDeviceHost) -> str:
+    """A container inside a VM, for example, has an address that the VM does not report."""
+    condition = (
+        f"The QDevice's vote remains only if it runs neither on {reboot.node} nor in its guests, "
+        "and the other nodes can reach it."
+    )
     if not qdevice.unknown:
-        return ""
+        return condition
     return (
-        f"Before the reboot, check that the QDevice ({qdevice.address}) does not run in "
-        f"{format_names_or_ids(qdevice.unknown)}."
+        f"{condition} Before the reboot, check that the QDevice ({qdevice.address}) does not run "
+        f"in {format_names_or_ids(qdevice.unknown)}."
     )
 
 
@@ -115,9 +120,10 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice
     sentences.append(join_present(f"{verdict}.", lost_qdevice, separator=" "))
     if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:
         # The other nodes' links are not visible, and a node with a link gets the vote.
-        node = reader.fetch_serving_node() or "the serving node"
-        sentences.append(f"The QDevice's vote is missing, because {node} cannot reach the QDevice.")
-        if node == reboot.node and votes.of_nodes + 1 >= votes.needed:
+        sentences.append(
+            "That count lacks the QDevice's vote, because at least one node cannot reach it."
+        )
+        if votes.of_nodes + 1 >= votes.needed:
             sentences.append(
                 "The other nodes may keep quorum if pvecm status on each of them counts that vote."
             )

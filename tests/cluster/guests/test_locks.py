@@ -14,12 +14,12 @@ def test_backup_and_snapshot_locks_are_stale_if_no_task_is_running(lock: str) ->
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock=lock)
     reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
     task = Task("UPID:pve1:1", "qmstart", "OK", 1, 2, "pve1", "100", "root@pam")
-    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory(reader, [task], {}, {}))
+    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory(reader, [task], {}))
     assert result.lock_without_task == (lock in ("backup", "snapshot"))
 
 
 def test_a_lock_is_not_called_stale_if_the_token_sees_no_tasks() -> None:
     machine = Machine(vm_id=200, node="pve1", type="lxc", status="stopped", lock="backup")
     reader = build_stub_reader({"pve1": {}}, {"nodes/pve1/status": {"uptime": 9999}})
-    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory(reader, [], {}, {}))
+    (result,) = fetch_machines_with_tasks(reader, [machine], TaskHistory(reader, [], {}))
     assert not result.lock_without_task

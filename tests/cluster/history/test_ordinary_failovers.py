@@ -194,7 +194,7 @@ def test_a_recovery_is_not_also_reported_as_a_start_after_a_shutdown(replay):
 
 
 def test_a_node_that_has_shut_down_gets_no_loss_of_contact(replay):
-    assert "Contact with" not in replay("shut-down-next-day").text
+    assert "The metrics of" not in replay("shut-down-next-day").text
 
 
 @pytest.mark.parametrize("state", ["migrated", "back-failback"])
@@ -223,7 +223,7 @@ def test_a_later_task_on_the_offline_node_leaves_the_last_backup_unknown(replay)
 def test_the_loss_of_contact_is_dated_without_the_nodes_tasks(replay, call):
     answer = replay("off-3-days-pmxcfs-restarted", **call)
     (problem,) = find_problems(answer, "Node pve3 is offline.")
-    assert "Contact with pve3 was lost between Sat 09:30 and 10:30 (3 days ago)." in problem
+    assert "The metrics of pve3 ended between Sat 09:30 and 10:30 (3 days ago)." in problem
 
 
 def test_without_the_nodes_tasks_no_event_claims_a_crash_or_a_shutdown(replay):

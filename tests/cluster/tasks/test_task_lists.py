@@ -24,12 +24,11 @@ def build_task_row(kind, vm_id, began, ended=None, node="pve1", **fields):
     return task | {"status": "OK", "user": "root@pam"} | times | fields
 
 
-def build_history(recent=(), creation_times=None, **lists):
+def build_history(recent=(), **lists):
     return TaskHistory(
         build_stub_reader({node: {} for node in lists}, {}),
         parse_tasks(list(recent)),
         {n: parse_task_index(r) for n, r in lists.items()},
-        creation_times or {},
     )
 
 
@@ -62,7 +61,7 @@ def test_tasks_from_before_a_machine_was_created_are_dropped(task_type):
     assert list_task_types_of_vm(build_history(pve1=rows)) == ["qmstop", task_type, "qmstart"]
 
 
-def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
+def test_the_rtime_of_an_upgraded_host_hides_no_earlier_task():
     resources = [{"type": "qemu", "vmid": 100, "rtime": 25_000}]
     lists = {
         NODE_TASKS.for_node("pve1").path: parse_task_index(
@@ -70,7 +69,7 @@ def test_tasks_before_the_creation_time_reported_by_proxmox_are_dropped():
         )
     }
     cluster = build_stub_reader({"pve1": {}}, {"cluster/resources": resources} | lists)
-    assert list_task_types_of_vm(fetch_history(cluster, ["pve1"])) == ["qmstart"]
+    assert list_task_types_of_vm(fetch_history(cluster, ["pve1"])) == ["qmstop", "qmstart"]
 
 
 @pytest.mark.parametrize(
@@ -103,7 +102,9 @@ def test_a_backup_with_another_name_is_not_inherited_if_tasks_may_be_missing():
 
 
 def test_a_clone_does_not_inherit_backups_from_a_restored_machine_that_had_its_vm_id():
-    history = build_history(creation_times={100: 50.0}, pve1=[build_task_row("qmrestore", 100, 20)])
+    history = build_history(
+        pve1=[build_task_row("qmdestroy", 100, 50), build_task_row("qmrestore", 100, 20)]
+    )
     assert not owns_backup(history, VM, "web", 10)
 
 

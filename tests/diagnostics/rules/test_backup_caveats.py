@@ -63,12 +63,17 @@ def test_a_job_names_the_other_job_that_prunes_its_backups(call):
         ({"vmid": "102"}, {}),
         ({"enabled": 0}, {}),
         ({"prune-backups": {"keep-all": 1}}, {}),
-        ({}, {"protected": 1}),
     ],
     ids=str,
 )
 def test_a_job_that_no_other_prunes_gains_no_words(call, nightly, monthly):
     assert "keeps monthly 12." in call(*add_jobs(nightly, monthly)).text
+
+
+def test_a_job_that_protects_its_backups_is_given_no_retention(call):
+    text = call(*add_jobs({}, {"protected": 1})).text
+    assert "protects its backups from pruning." in text
+    assert "monthly 12" not in text
 
 
 @pytest.mark.parametrize(("setting", "is_pruned"), [("keep-last=3", True), ("keep-all=1", False)])
@@ -214,7 +219,8 @@ def test_keep_last_counts_the_backups_of_the_other_job(call, nightly):
     "nightly", [{"storage": "usb"}, {"vmid": "102"}, {"protected": 1}], ids=str
 )
 def test_keep_last_does_not_count_unrelated_or_protected_backups(call, nightly):
-    assert call(*add_jobs(KEEP_FOUR | nightly, KEEP_FOUR)).text.count("keeps last 4.") == 2
+    text = call(*add_jobs(KEEP_FOUR | nightly, KEEP_FOUR)).text
+    assert text.count("keeps last 4.") == (1 if "protected" in nightly else 2)
 
 
 def stop_writes(since, version=9, values=(("diskwrite", 0),), until=THIS_MORNING):

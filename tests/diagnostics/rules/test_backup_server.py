@@ -216,6 +216,12 @@ def test_namespaces_of_one_datastore_share_their_free_space(replay, changes, cou
     assert len(find_lines(answer, "Storages", "on the same datastore)")) == count
 
 
+@pytest.mark.parametrize(("port", "count"), [(8007, 2), (8008, 0)])
+def test_backup_servers_on_different_ports_are_different_servers(replay, port, count):
+    answer = replay("two-namespaces", 1, set_row("/storage", "storage", "pbs-lab", port=port))
+    assert len(find_lines(answer, "Storages", "on the same datastore)")) == count
+
+
 def test_a_run_is_one_line_although_a_node_has_only_one_of_its_guests(replay):
     assert find_lines(replay("local-and-pbs", 0), "Recent", "usb-copy") == [
         '20:09 Backup job "usb-copy" backed up CT 200 (dns), CT 201 (wiki), CT 202 (files).'

@@ -713,7 +713,8 @@ def test_a_failed_manual_backup_is_not_reported_after_the_next_job_succeeds(
         (" --dumpdir /tmp", "INFO: sending archive to stdout", ""),
         ("", "INFO: sending archive to stdout", ""),
         (" --dumpdir /tmp", "INFO: ionice priority: 7", ""),
-        ("", "INFO: ionice priority: 7", "local"),
+        ("", "INFO: ionice priority: 7", ""),
+        ("", "INFO: creating vzdump archive '/var/lib/vz/dump/vzdump-qemu-100.vma'", "local"),
     ],
 )
 def test_a_backup_to_a_directory_or_to_stdout_goes_to_no_storage(

@@ -159,7 +159,7 @@ def test_a_storage_list_that_times_out_names_the_network_storages(list_problems,
     assert problem == (
         "WARNING: The storage list timed out on pve, so a storage may be hanging. Likely "
         f'candidates: {directories}network storage "nas". '
-        "Storage figures are old or missing. Call list_storage, which waits longer."
+        "Storage figures may be old or missing. Call list_storage, which waits longer."
     )
 
 

@@ -357,3 +357,21 @@ def test_disks_in_use_without_a_smart_status_are_listed_as_not_checked(ask):
     (gap,) = (line for line in overview["not_seen"] if "SMART" in line)
     assert gap.startswith("health of /dev/sda, /dev/sdb on pve1, /dev/sda on pve2: Proxmox cannot")
     assert "SMART" not in ask(*state, tool="list_machines", name="100").text
+
+
+def test_a_finding_from_an_old_list_identifies_its_disk_and_gives_its_age(monkeypatch):
+    worn, new = build_ssd_row("/dev/sda", "OLD1", wearout=3), build_ssd_row("/dev/sda", "NEW1")
+    cluster = ChangingCluster(healthy_recording(set_disk_list(worn)))
+    cluster.start(monkeypatch)
+    client = new_client()
+    (problem,) = client.get_overview().attention
+    assert "97% of its rated life. Its serial number is OLD1." in problem
+    assert "reading" not in problem
+    cluster.change_to(healthy_recording(set_disk_list(new)))
+    cluster.clock.sleep(1200)
+    assert client.get_overview().attention == [
+        f"{problem} This reading is 20 min old, and list_storage reads it anew."
+    ]
+    assert len(cluster.requests_to("/nodes/pve1/disks/list")) == 1
+    client.get_all_storage()
+    assert client.get_overview().attention == []

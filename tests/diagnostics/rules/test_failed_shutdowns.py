@@ -1,8 +1,11 @@
 """Test when a shutdown that failed is a request to stay off."""
 
+import re
+
 import pytest
 
 from tests.support.events import ALICE, ROOT, START, add_task_at, forget_tasks_before, set_boot_time
+from tests.support.overrides import set_machine
 from tests.support.stopped_vm import (
     LONG_RUN,
     NO_ONBOOT,
@@ -181,3 +184,51 @@ def test_a_restart_ends_the_excuse_of_a_shutdown_that_timed_out(ask, task_type, 
     shutdown = fail_shutdown(-2 * DAY - 2400)
     restart = add_task_at(-2 * DAY - 1200, task_type, 100, status=status)
     assert list_levels(ask(*go_off(-2 * DAY, 9), shutdown, restart, *rotation)) == ["WARNING"]
+
+
+@pytest.mark.parametrize(
+    ("status", "seconds", "earliest"),
+    [("unexpected status", 9 * HOUR + 30, "03:07"), (TIMEOUT, 180, "03:10")],
+    ids=["interrupted", "timed out"],
+)
+def test_a_failed_shutdown_before_a_long_outage_gives_a_range(ask, status, seconds, earliest):
+    start = -15 * HOUR + 7 * 60
+    boot = start + 9 * HOUR
+    state = (
+        *go_off(start + 60),
+        add_task_at(start - 1, "stopall", user=ROOT, seconds=seconds, status="unexpected status"),
+        fail_shutdown(start, ROOT, status, seconds),
+        add_task_at(boot + 20, "startall", user=ROOT, uptime=20),
+        set_boot_time(boot),
+    )
+    answer = ask(*state, tool="list_machines", name="100")
+    assert f"Stopped since some time between {earliest} and 12:07" in answer.text
+    (problem,) = list_problems_of_vm(answer)
+    assert f"stopped between {earliest} and 12:07" in problem
+
+
+def hibernate_and_resume(*tasks):
+    """VM 100 is off since two days ago, and has the lock of its hibernation five days ago."""
+    lock = set_machine("qemu/100", lock="suspended")
+    return *go_off(-2 * DAY), lock, add_task_at(-5 * DAY, "qmsuspend", 100, seconds=30), *tasks
+
+
+@pytest.mark.parametrize("status", ["OK", "unexpected status"])
+def test_a_leftover_lock_of_a_hibernation_does_not_excuse_a_later_stop(ask, status):
+    resume = add_task_at(-4 * DAY, "qmstart", 100, status=status)
+    state = hibernate_and_resume(resume)
+    assert list_levels(ask(*state)) == ["WARNING"]
+    text = ask(*state, tool="list_machines", name="100").text
+    assert 'the lock "suspended" is left over' in text
+    assert not re.search("hibernated(,| by)", text)
+
+
+def test_a_second_hibernation_is_no_problem(ask):
+    tasks = add_task_at(-4 * DAY, "qmstart", 100), add_task_at(-2 * DAY - 30, "qmsuspend", 100)
+    answer = ask(*hibernate_and_resume(*tasks), tool="list_machines", name="100")
+    assert not list_problems_of_vm(answer)
+    assert "hibernated, resumes when started" in answer.text
+
+
+def test_a_hibernation_whose_task_is_forgotten_is_no_problem(ask):
+    assert not list_problems_of_vm(ask(*hibernate_and_resume(forget_tasks_before(-DAY))))

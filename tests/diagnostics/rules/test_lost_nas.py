@@ -25,10 +25,10 @@ def test_the_directories_that_may_hang_are_named_with_their_paths(replay, positi
         f"{doubt}"
         'Likely candidates: directory storages "synology" at "/mnt/synology", "usb" at "/mnt/usb"'
         f"{lvm}. "
-        "Storage figures are old or missing until pvestatd reports again, because requesting them "
-        "could block logins to Proxmox. Check the storage's server or disk. Run journalctl -k on "
-        "pve. If a storage is dead, first bring it back. If it is a network mount, you can "
-        "disable its storage instead. Then run systemctl restart "
+        "Storage figures may be old or missing until pvestatd reports again, because requesting "
+        "them could block logins to Proxmox. Check the storage's server or disk. Run "
+        "journalctl -k on pve. If a storage is dead, first bring it back. If it is a network "
+        "mount, you can disable its storage instead. Then run systemctl restart "
         "pvestatd if its report stays overdue. Finally, to replace any stuck API workers, run "
         "systemctl reload pvedaemon."
     ) in problems

@@ -267,8 +267,21 @@ DUMPDIR_RUN = add_backup_task(LAST_NIGHT, 100, options="100 --dumpdir /mnt/usb")
 
 
 def test_a_job_with_a_dumpdir_has_missed_its_run_only_without_a_backup(ask_about_dumpdir_job):
-    assert "that run was missed" in ask_about_dumpdir_job().text
+    earlier = add_backup_task(LAST_NIGHT - 3 * DAY, 100, options="100 --dumpdir /mnt/usb/")
+    (warning,) = list_warnings(ask_about_dumpdir_job(earlier))
+    assert 'has had no backup on directory "/mnt/usb" since' in warning
+    assert "that run was missed" in warning
     assert not list_warnings(ask_about_dumpdir_job(DUMPDIR_RUN))
+
+
+@pytest.mark.parametrize(
+    ("runs", "text"),
+    [([], "has a known backup on directory"), ([DUMPDIR_RUN], "was backed up to directory")],
+)
+def test_a_job_with_a_dumpdir_is_not_judged_by_a_storage(ask_about_dumpdir_job, runs, text):
+    answer = ask_about_dumpdir_job(*runs)
+    assert f'{text} "/mnt/usb"' in answer.text
+    assert '"local"' not in answer.text
 
 
 def test_a_job_with_a_dumpdir_does_not_need_the_default_storage(ask_about_dumpdir_job):

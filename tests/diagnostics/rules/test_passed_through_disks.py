@@ -57,7 +57,7 @@ def test_a_longer_name_is_another_disk(ask, disk, path):
 def test_a_disk_is_not_called_unused_if_a_configuration_is_unread(ask):
     (problem,) = ask(fail_disk(used=None), set_response(NAS_CONFIG, None, 500)).data["attention"]
     assert problem.endswith(
-        '"FAILED!". Before you replace it, check that it is not passed through to a guest.'
+        "is NAS1. Before you replace it, check that it is not passed through to a guest."
     )
 
 

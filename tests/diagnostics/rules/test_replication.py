@@ -111,8 +111,8 @@ def test_a_recovery_from_a_replica_has_the_lost_writes_and_the_outage(monkeypatc
     text = replay_everyday(monkeypatch, "failed-over-to-a-replica", 1).text
     assert loss in text
     assert (
-        "About 07:24 pve1 went offline without a shutdown on record; CT 200 (pihole) stopped"
-        in text
+        "About 07:24 the metrics of pve1 ended, and it is now offline without a shutdown on "
+        "record; CT 200 (pihole) stopped" in text
     )
 
 

@@ -7,12 +7,19 @@ from tests.support.events import START, add_task_at, forget_tasks_before
 from tests.support.overrides import set_machine, set_response
 from tests.support.scenarios import healthy_recording
 from tests.support.stopped_vm import LONG_RUN, list_problems_of_vm, set_metrics_until
-from tests.support.tasks import HOUR
+from tests.support.tasks import HOUR, add_backup_task, format_log_time
 
 GIB = 1024**3
 STOP = -2 * HOUR
 DEATH = (*LONG_RUN, *set_metrics_until(STOP))
 NODE_RRD = "/nodes/pve1/rrddata?timeframe=day"
+BACKUP_UPID = f"UPID:pve1:{START + STOP - 600}:vzdump::root@pam:"
+FAILED_BACKUP_LOG = [
+    {"t": "INFO: Starting Backup of VM 100 (qemu)"},
+    {"t": f"INFO: Backup started at {format_log_time(START + STOP - 600)}"},
+    {"t": "ERROR: Backup of VM 100 failed - VM 100 not running"},
+    {"t": f"INFO: Failed at {format_log_time(START + STOP)}"},
+]
 
 
 def set_memory(percent, until=STOP, **fields):
@@ -72,3 +79,14 @@ def test_a_machine_that_has_moved_since_gets_the_clues_of_its_former_node(ask):
     (problem,) = list_problems_of_vm(answer)
     assert "run on pve2: journalctl" in problem
     assert "memory of pve1" not in problem
+
+
+def test_a_vm_that_died_during_its_backup_gets_the_memory_too(ask):
+    backup = add_backup_task(
+        START + STOP - 600, 100, endtime=START + STOP + 30, status="job errors"
+    )
+    backup_log = set_response(f"/nodes/pve1/tasks/{BACKUP_UPID}/log", FAILED_BACKUP_LOG)
+    problems = list_problems_of_vm(ask(*DEATH, backup, backup_log, set_memory(98)))
+    (problem,) = (problem for problem in problems if "start at boot" in problem)
+    assert "stopped between" in problem
+    assert "Just before the process ended, the memory of pve1 was 98% used." in problem

@@ -181,7 +181,7 @@ def test_only_file_storages_with_the_same_usage_share_a_file_system(
         add_local_storage("left", type_, 950, 50),
         add_local_storage("right", type_, used, 1000 - used),
     )
-    assert ("shares its file system" in text) == is_shared
+    assert ("It appears to share its file system" in text) == is_shared
     assert text.count("WARNING") == (1 if is_shared else 2)
 
 
@@ -343,3 +343,12 @@ def test_a_bind_mount_has_the_problems_of_the_pool_on_its_own_node(ask, node, is
     )
     assert [machine["node"] for machine in answer.data["machines"]] == ["pve1", "pve2"]
     assert ("is DEGRADED" in answer.text) is is_affected
+
+
+@pytest.mark.parametrize("has_container", [True, False])
+def test_only_the_containers_of_a_full_thin_pool_are_to_be_rebooted(monkeypatch, has_container):
+    volume = f"{'thin' if has_container else 'local'}:vm-200-disk-0,size=8G"
+    config = set_response("/nodes/pve1/lxc/200/config?current=1", {"rootfs": volume})
+    text, _ = call_list_storage(monkeypatch, add_local_storage("thin", "lvmthin", 1000, 0), config)
+    assert "Its space has run out" in text
+    assert ("reboot" in text) is has_container

@@ -677,3 +677,24 @@ def test_a_reboot_is_sent_without_reading_the_disks(monkeypatch):
     assert answer.data["finished"]
     assert len(replay.posts) == 1
     assert not any("/disks/" in path for path in replay.source_by_path)
+
+
+DISKS_OF_9_3 = set_disks(SYSTEM_DISK | {"transport": "sata"})
+NVME_EUI = f"{BY_ID}nvme-eui.0025385b01234567"
+
+
+@pytest.mark.parametrize("drive", [f"{NVME_EUI},shared=1", f"{BY_ID}nvme-uuid.1b36c0de-0001"])
+def test_on_9_3_an_nvme_disk_that_looks_remote_gets_no_warning(ask, drive):
+    assert not list_warnings(ask(pass_through(drive), *DISKS_OF_9_3, **LOOKUP))
+    (warning,) = list_warnings(ask(pass_through(drive), *set_disks(SYSTEM_DISK), **LOOKUP))
+    assert "Without it, the VM cannot start again" in warning
+
+
+@pytest.mark.parametrize("drive", [NVME_EUI, "/dev/nvme1n1"])
+def test_on_9_3_another_nvme_disk_is_lost_only_if_it_is_local(ask, drive):
+    (warning,) = list_warnings(ask(pass_through(drive), *DISKS_OF_9_3, **LOOKUP))
+    assert "If this disk is local, the VM cannot start again" in warning
+
+
+def test_on_9_3_other_disks_are_lost_as_before(ask):
+    assert list_warnings(ask(pass_through(), *DISKS_OF_9_3, **LOOKUP)) == [WARNING]

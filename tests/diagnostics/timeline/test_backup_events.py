@@ -218,3 +218,10 @@ def test_a_weeks_view_names_the_machines_whose_backups_failed(ask):
     text = ask(*failures, since="7d").text
     assert "failed to back up VM 100 (web), VM 300 (db), VM 400 (app) repeatedly" in text
     assert "job errors" not in text
+
+
+def test_an_old_warning_does_not_taint_the_latest_run(ask_in_the_morning):
+    warned = add_backup_task(LAST_NIGHT - 3 * DAY, *PVE1_MACHINES, status="WARNINGS: 1")
+    runs = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in (0, 1, 2, 4)]
+    (line,) = ask_in_the_morning(warned, *runs, tool="list_infrastructure", since="7d").data["done"]
+    assert line.endswith("partly with warnings on pve1, most recently with OK on Thu at 20:00.")

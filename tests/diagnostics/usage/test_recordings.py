@@ -31,7 +31,10 @@ def test_a_peak_says_how_much_load_is_unexplained_and_who_was_destroyed(replay_c
 
 def test_a_machine_that_explains_a_peak_is_called_the_busiest(replay_call):
     (peak,) = replay_call("burst-in-one-guest", 3).data["peaks"]
-    assert peak.endswith("Busiest: CT 102 (jellyfin), 3.6 cores. No task was running.")
+    assert peak.endswith(
+        "Busiest: CT 102 (jellyfin), 3.6 cores. Apart from any consoles and shells, no task was "
+        "running."
+    )
 
 
 def test_the_running_time_is_unknown_if_the_node_was_off(replay_call):

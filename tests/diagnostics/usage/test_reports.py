@@ -367,7 +367,7 @@ def test_a_peak_does_not_deny_tasks_if_the_task_history_is_unavailable(call_and_
     errors = [set_response(path, None, 500, "failed") for path in paths]
     (peak,) = call_and_track("list_infrastructure", BUSY_NODE, *errors, since="1h").data["peaks"]
     assert "The task history of pve1 is incomplete for that time" in peak
-    assert "No task was running" not in peak
+    assert "no task was running" not in peak
 
 
 def test_a_peak_is_attributed_to_the_machines_that_were_on_the_node_at_the_time(call_and_track):

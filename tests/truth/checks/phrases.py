@@ -22,7 +22,7 @@ _BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 NODE_PHRASES: dict[str, set[Verb]] = {
     rf"after {_NODES} went offline": _OUTAGE,
     r"booted(?=.* without a prior shutdown)": {Verb.BOOT_AFTER_CRASH},
-    rf"the metrics of {_NODES}(?: ended)?": {Verb.METRICS_END},
+    rf"[Tt]he metrics of {_NODES}(?: ended)?": {Verb.METRICS_END},
     r"the node still ran .* \(it began a task\)": {Verb.TASK_START},
     r"the node still ran .* \(it finished a task\)": {Verb.TASK_END},
     r"^later went offline without a shutdown": {Verb.CRASH},
@@ -30,7 +30,6 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
-    rf"Contact with {_NODES} was lost": _OUTAGE,
     r"and later went offline": _OUTAGE,
     rf"RRD data comes from {_NODES}.* was down": _OUTAGE,
     rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,
@@ -178,8 +177,8 @@ CPU_PEAK = re.compile(
 BUSIEST = re.compile(rf"{GUEST.pattern}(?P<remark>[^;.]*?), (?P<cores>\d+\.\d) cores")
 NOT_COUNTED = re.compile(r"Not counted: [^.]*")
 NO_PEAK = re.compile(r"no peak above (?P<percent>\d+)% CPU[^.]*")
-NO_TASK_RAN = re.compile(r"No task was running")
-ONLY_SHORT_TASKS = re.compile(r"Only short tasks ran")
+NO_TASK_RAN = re.compile(r"Apart from any consoles and shells, no task was running")
+ONLY_SHORT_TASKS = re.compile(r"Apart from any consoles and shells, only short tasks ran")
 RUNNING_TASKS = re.compile(r"Running: [^.]*")
 NETWORK_SILENCE = re.compile(
     r"the node was running, but Proxmox counted nothing sent by the node's own network cards: [^;]*"
@@ -200,7 +199,8 @@ READ_ELSEWHERE = (
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
-    r"^Stopped(?: since|:)|^Start failed|^Last backup: |^\w+(?: by \S+)? running since",
+    r"^Stopped(?: since|:)|^Last stop on record",
+    r"^Start failed|^Last backup: |^\w+(?: by \S+)? running since",
     r"(?:average|peak|steady at) (?:\d|unknown)|(?:rose|fell) from .*|while it ran",
     r"disk I/O and outgoing traffic stayed at zero from .*",
 )

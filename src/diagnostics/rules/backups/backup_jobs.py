@@ -10,8 +10,9 @@ from ....cluster.backups.included_volumes import (
     parse_excluded_volumes,
 )
 from ....cluster.storage.storages import fetch_disabled_storage_names
+from ....cluster.tasks.backup_targets import get_storage_name
 from ....models import Machine, ProxmoxError
-from ....text.formatting import inflect, join_truncated
+from ....text.formatting import group_by, inflect, join_truncated
 from ....text.sanitize import quote
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
@@ -49,13 +50,16 @@ def _check_job_storages(
     }
     if not storages or reader.probe_lacks_privilege("/storage", "Datastore.Audit"):
         return
+    outcomes_by_target = group_by(outcomes, lambda outcome: outcome.target)
     for job in jobs:
-        if job.storage in storages or job.row.get("dumpdir"):
+        own = outcomes_by_target.get(job.target, [])
+        storage = get_storage_name(own[0].shown_target if own else job.target)
+        if not storage or storage in storages:
             continue
-        name = f"storage {quote(job.storage)}"
-        saved = {o.machine.vm_id for o in outcomes if o.storage == job.storage and o.is_up_to_date}
+        name = f"storage {quote(storage)}"
+        saved = {outcome.machine.vm_id for outcome in own if outcome.is_up_to_date}
         severity = Severity.WARNING
-        if job.storage not in fetch_disabled_storage_names(reader):
+        if storage not in fetch_disabled_storage_names(reader):
             state = "is not available" if reader.fetch_error(STORAGE_CONFIGS) else "does not exist"
             text = f"cannot run: {name} {state}. Choose another storage in Datacenter > Backup."
         elif job.row.get("script"):

@@ -5,6 +5,7 @@ it was scheduled or manual.
 """
 
 from collections.abc import Iterator
+from functools import partial
 from typing import NamedTuple
 
 from ....cluster.backups.backups import (
@@ -15,15 +16,16 @@ from ....cluster.backups.backups import (
     find_last_good_backup,
     get_backup_results,
     job_matches_log,
+    parse_selection,
 )
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ....cluster.backups.search import find_start_of_backup_record
 from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ....cluster.tasks.backup_targets import format_target
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ....models import Machine
-from ....text.sanitize import quote
 from ....text.times import DAY, HOUR
 
 # A job's own task excuses the runs that it holds up, until it has outlasted both of these.
@@ -33,10 +35,11 @@ RECENT_FAILURE_AGE = DAY  # a failed backup that no job will repeat is reported 
 
 
 class BackupOutcome(NamedTuple):
-    """The result of a machine's last backup to one storage."""
+    """The result of a machine's last backup to one target."""
 
     machine: Machine
-    storage: str  # empty if the task failed before it logged its storage
+    target: str  # empty if the task failed before it logged its target
+    shown_target: str  # the same, but "local" if the logs prove that to be the default storage
     last: BackupResult  # for a missed backup, `end_time` is when it was due
     last_good_time: int  # 0 if no good backup is known
     was_missed: bool = False
@@ -47,6 +50,12 @@ class BackupOutcome(NamedTuple):
         return self.was_missed or bool(self.last.error)
 
 
+def format_common_target(outcomes: list[BackupOutcome]) -> str:
+    """Name the target of outcomes that have the same one. Nodes can differ in their default."""
+    names = {outcome.shown_target for outcome in outcomes}
+    return format_target(names.pop() if len(names) == 1 else outcomes[0].target)
+
+
 def fetch_backup_outcome(
     history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
 ) -> BackupOutcome | None:
@@ -55,7 +64,10 @@ def fetch_backup_outcome(
     Returns None if the outcome is unknown, for example because a backup is still running or a
     node's task list is unavailable.
     """
-    results = get_backup_results(logs, machine.vm_id, job.storage)
+    own_logs = [log for log in logs if machine.vm_id in log.results and job.target in log.targets]
+    shown_target = own_logs[0].target if own_logs else job.target
+    build_outcome = partial(BackupOutcome, machine, job.target, shown_target)
+    results = get_backup_results(own_logs, machine.vm_id)
     last = results[0] if results else NO_BACKUP
     last_good_time = find_last_good_backup(results).archive_time
     is_up_to_date = last_good_time > job.last_due
@@ -67,22 +79,12 @@ def fetch_backup_outcome(
             history.reader.gaps.add("backup results", "a backup is still running", machine.node)
         if run or not _probe_last_run_on_record(history, job, machine, logs, last):
             return None
-        if _has_run_to_dumpdir(job, machine, logs):
-            return None
         if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
-            return BackupOutcome(machine, job.storage, missed, last_good_time, True, is_up_to_date)
+            return build_outcome(missed, last_good_time, True, is_up_to_date)
     has_hung = bool(last.error) and last.archive_time < job.missed_before
     is_up_to_date |= last.is_good and not has_hung
-    return BackupOutcome(machine, job.storage, last, last_good_time, is_up_to_date=is_up_to_date)
-
-
-def _has_run_to_dumpdir(job: BackupJob, machine: Machine, logs: list[BackupLog]) -> bool:
-    """A job with a `dumpdir` writes to no storage, so the backups on `job.storage` are not its."""
-    if not job.row.get("dumpdir"):
-        return False
-    results = get_backup_results((log for log in logs if not log.storage), machine.vm_id)
-    return any(result.end_time >= job.missed_before for result in results)
+    return build_outcome(last, last_good_time, is_up_to_date=is_up_to_date)
 
 
 def _probe_last_run_on_record(
@@ -98,7 +100,7 @@ def _probe_last_run_on_record(
     if record_start is None:  # the failed request is a gap already
         return False
     if record_start > job.last_due:
-        subject = f"backups to storage {quote(job.storage)}"
+        subject = f"backups to {format_target(job.target)}"
         reason = "the search of tasks and logs does not reach back far enough"
         history.reader.gaps.add(subject, reason, machine.node)
         return False
@@ -170,7 +172,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
         and (not log.command or command_includes_machine(log, machine))
         and bool(log.error or log.fetch_error or log.task.is_running)
         # Until a task logs its storage, only its start time links it to a job.
-        and (log.storage == job.storage or (not log.storage and job.was_last_due_for(log.task)))
+        and (job.target in log.targets or (not log.targets and job.was_last_due_for(log.task)))
     )
 
 
@@ -186,14 +188,19 @@ def find_failed_outcomes(
         machine_logs = [log for log in logs if machine.vm_id in log.results]
         last_good = find_last_good_backup(get_backup_results(machine_logs, machine.vm_id))
         cutoff = min(since, last_good.end_time) if with_unresolved else since
-        for storage in sorted({log.storage for log in machine_logs}):
-            results = get_backup_results(machine_logs, machine.vm_id, storage)
-            # A backup that failed before it logged its storage is superseded by any later one.
-            is_current = storage or not machine_logs[0].storage
+        for target in sorted({log.target for log in machine_logs}):
+            results = get_backup_results(machine_logs, machine.vm_id, target)
+            # A backup that failed before it logged its target is superseded by any later one.
+            is_current = target or not machine_logs[0].target
             if is_current and results[0].error and results[0].end_time >= cutoff:
-                yield BackupOutcome(
-                    machine, storage, results[0], find_last_good_backup(results).archive_time
-                )
+                last_good_time = find_last_good_backup(results).archive_time
+                yield BackupOutcome(machine, target, target, results[0], last_good_time)
+
+
+def _find_due_job(due: DueBackups, machine: Machine, log: BackupLog) -> BackupJob | None:
+    """Return the job that will repeat a machine's backup to a log's target."""
+    keys = ((machine.vm_id, target) for target in log.targets)
+    return next((due[key][0] for key in keys if key in due), None)
 
 
 def fetch_current_failures(
@@ -207,8 +214,7 @@ def fetch_current_failures(
         machine, last = outcome.machine, outcome.last
         log = next(log for log in logs if log.results.get(machine.vm_id) is last)
         is_current = last.end_time >= history.reader.now - RECENT_FAILURE_AGE
-        if (machine.vm_id, outcome.storage) in due:
-            job, _ = due[machine.vm_id, outcome.storage]
+        if job := _find_due_job(due, machine, log):
             run = _find_unfinished_run(history, job, machine, logs, last)
             if run and run.error:  # a later run has failed as a whole
                 continue
@@ -230,28 +236,35 @@ def find_failures_without_room(
     must be recent, or one that a job will repeat.
     """
     for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
-        vm_id, storage = outcome.machine.vm_id, outcome.storage
-        if (vm_id, storage) in due or outcome.last.end_time >= now - RECENT_FAILURE_AGE:
-            for log in logs:
-                result = log.results.get(vm_id) if log.storage == storage else None
-                if result and result.is_good:
-                    break
-                if result and result.full_target_error and log.is_storage_certain:
-                    yield outcome.machine, log
+        machine = outcome.machine
+        is_recent = outcome.last.end_time >= now - RECENT_FAILURE_AGE
+        for log in logs:
+            result = log.results.get(machine.vm_id) if log.target == outcome.target else None
+            if result and result.is_good:
+                break
+            is_relevant = result and result.full_target_error and log.storage
+            if is_relevant and (is_recent or _find_due_job(due, machine, log)):
+                yield machine, log
 
 
-def find_failed_task_logs(logs: list[BackupLog], since: float) -> Iterator[BackupLog]:
-    """Yield the logs of backup tasks that failed entirely after the time `since`.
+def find_failed_task_logs(logs: list[BackupLog], since: float) -> list[BackupLog]:
+    """Return the logs of backup tasks that failed entirely after the time `since`, oldest first.
 
     Such a failure is not specific to one machine. Examples are a failed hook script and an
-    unreachable storage.
+    unreachable storage. A later task on the node supersedes it if that has the same target and
+    machines, as far as the failed task has logged them.
     """
-    # Only the last task for each node and storage is considered.
-    last_by_storage = {(log.task.node, log.storage, log.task.id): log for log in reversed(logs)}
-    last_jobs = {log.task.node: log for log in reversed(logs) if not log.task.id}
-    for log in last_by_storage.values():
-        # A job that failed before it logged its storage is superseded by any later job. A task
-        # for a single machine is left to `find_failed_outcomes`.
-        is_current = log.storage or log is last_jobs.get(log.task.node)
+    failed = []
+    later_tasks: set[tuple[object, ...]] = set()
+    for log in logs:
+        keys: list[tuple[object, ...]] = [(log.task.node, log.task.id)]
+        for target in reversed(log.targets):
+            keys.append((*keys[0], target))
+            if log.command:
+                keys.append((*keys[0], target, parse_selection(log)))
+        # A single machine's task without a target is left to `find_failed_outcomes`.
+        is_current = keys[-1] not in later_tasks and (log.targets or not log.task.id)
         if log.error and is_current and log.task.end_time > since:
-            yield log
+            failed.append(log)
+        later_tasks.update(keys)
+    return failed[::-1]

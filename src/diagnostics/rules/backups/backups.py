@@ -16,6 +16,7 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import find_node_at
+from ....cluster.tasks.backup_targets import format_target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....cluster.tasks.vzdump_log import BackupLog
@@ -35,6 +36,7 @@ from .backup_outcomes import (
     fetch_backup_outcome,
     find_failed_outcomes,
     find_failed_task_logs,
+    format_common_target,
 )
 from .empty_backups import check_empty_backups
 from .failed_thaws import check_failed_thaws
@@ -106,9 +108,7 @@ def _check_last_backups(
     )
     # A task that fails before it logs its storage is in both lists, once without the storage.
     known = {(outcome.machine.vm_id, outcome.last.end_time) for outcome in problems}
-    problems += (
-        f for f in failures if f.storage or (f.machine.vm_id, f.last.end_time) not in known
-    )
+    problems += (f for f in failures if f.target or (f.machine.vm_id, f.last.end_time) not in known)
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]
@@ -120,7 +120,7 @@ def _check_last_backups(
         for log in find_failed_task_logs(logs, since)
         if log.error not in reported_errors and _probe_relevant(context, log)
     ]
-    for log_group in group_by(failed_logs, lambda log: (log.storage, log.error)).values():
+    for log_group in group_by(failed_logs, lambda log: (log.target, log.error)).values():
         yield _build_failed_task_finding(log_group, times)
     yield from _summarize_outcomes(context.reader, outcomes, due)
 
@@ -139,7 +139,7 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
         vm_id = outcome.machine.vm_id
         last = outcome.last
         error = normalize_error(last.error, vm_id)
-        key = outcome.storage, error, last.is_good, outcome.last_good_time > 0
+        key = outcome.shown_target, error, last.is_good, outcome.last_good_time > 0
         groups[key].setdefault(vm_id, outcome)
     return [list(group.values()) for group in groups.values()]
 
@@ -147,7 +147,7 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
 def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
     first = group[0]
     names = format_names_or_count(outcome.machine for outcome in group)
-    target = _format_target_storage(first.storage)
+    target = _format_destination(first.shown_target)
     when = times.format_when(*(outcome.last.end_time for outcome in group))
     error = quote(first.last.error)
     if first.last.is_good:
@@ -192,13 +192,13 @@ def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> st
     return f" {LOCK_EXPLANATION}"
 
 
-def _format_target_storage(storage: str) -> str:
-    return f" to storage {quote(storage)}" if storage else ""
+def _format_destination(target: str) -> str:
+    return f" to {format_target(target)}" if target else ""
 
 
 def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> Finding:
     """Report backup tasks that failed as a whole, with the same storage and error."""
-    target = _format_target_storage(logs[0].storage)
+    target = _format_destination(logs[0].target)
     nodes = join_truncated(sorted({log.task.node for log in logs}))
     end_times = [log.task.end_time for log in logs]
     when = times.format_when(*end_times)
@@ -212,20 +212,20 @@ def _summarize_outcomes(
     reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
 ) -> Iterator[Finding]:
     """Report for each storage how many machines are backed up."""
-    outcomes_by_key = {(outcome.machine.vm_id, outcome.storage): outcome for outcome in outcomes}
+    outcomes_by_key = {(outcome.machine.vm_id, outcome.target): outcome for outcome in outcomes}
     good = (outcome for outcome in outcomes if outcome.is_up_to_date)
-    for storage, group in group_by(good, lambda outcome: outcome.storage).items():
+    for target, group in group_by(good, lambda outcome: outcome.target).items():
         states = Counter(
             _describe_backup_state(outcomes_by_key.get(key), machine.node in reader.offline)
             for key, (job, machine) in due.items()
-            if job.storage == storage
+            if job.target == target
         )
-        jobs = {job.id for job, _ in due.values() if job.storage == storage}
+        jobs = {job.id for job, _ in due.values() if job.target == target}
         count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
         count += f" in the backup {inflect(jobs, 'job', 'jobs')}"
         verb = inflect(group, "was", "were")
         when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
-        text = f"{count} {verb} backed up{_format_target_storage(storage)} {when}"
+        text = f"{count} {verb} backed up to {format_common_target(group)} {when}"
         others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
         text += f"; {others}." if others else "."
         yield Finding(Severity.OK, text)

@@ -15,8 +15,8 @@ Known limits:
 - It is missed if the log does not show that the target was full, as with `Broken pipe` alone,
   QEMU's `err -28`, tar's `Wrote only`, or a bare `Error: No space left on device` or `Error: Disk
   quota exceeded` in a container's backup to a Backup Server.
-- It is missed if the log does not name the storage, as with `--dumpdir` or a default `storage` in
-  /etc/vzdump.conf.
+- It is missed if the log neither names nor proves the storage, as with `--dumpdir` or a default
+  `storage` in /etc/vzdump.conf.
 - It is missed if the node is offline or has forgotten the task, or the log is too old to be
   searched.
 - A lack of space in `tmpdir` or for a snapshot is not blamed on the target. A hook script's lack of
@@ -193,7 +193,7 @@ def _build_advice_finding(target: FullTarget) -> Finding:
         sentences.append(f"The node's root disk shares its space with {names}.")
         sentences.append(describe_effects([root_disk]))
     if target.storage.active:  # du would hang on a dead mount
-        sentences.append(advise_on_space(group, can_be_trimmed=False))
+        sentences.append(advise_on_space(group))
     if len(target.space) > 1 and not target.shares_root_disk:
         sentences.append(f"The free space is shared by {names}, so any of them can fill it.")
     return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))

@@ -16,7 +16,6 @@ from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog
 from ....text.formatting import group_by, inflect, join_present, join_truncated
 from ....text.names import format_names_or_count
-from ....text.sanitize import quote
 from ....text.times import DAY
 from ....transport.values import parse_bool
 from ...explanations.backup_jobs import (
@@ -24,7 +23,7 @@ from ...explanations.backup_jobs import (
     explain_blocking_backup,
 )
 from ..base import Finding, RuleContext, Severity
-from .backup_outcomes import BackupOutcome
+from .backup_outcomes import BackupOutcome, format_common_target
 
 RUN_NOW_STEP = 'select the job in Datacenter > Backup and click "Run now".'
 
@@ -36,7 +35,7 @@ def check_missed_runs(
     times = context.reader.fetch_time_formatter()
 
     def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, Task | None, bool]:
-        job, _ = due[outcome.machine.vm_id, outcome.storage]
+        job, _ = due[outcome.machine.vm_id, outcome.target]
         blocker = find_blocking_backup(history, outcome.machine.node, job.last_due)
         return job, blocker, outcome.last_good_time > 0
 
@@ -65,11 +64,11 @@ def _explain_last_backups(
 ) -> str:
     names = format_names_or_count(outcome.machine for outcome in group)
     subject = f"{names} {inflect(group, 'has', 'have')}"
-    storage = f"storage {quote(job.storage)}"
+    target = format_common_target(group)
     oldest = min(outcome.last_good_time for outcome in group)
     newest = max(outcome.last_good_time for outcome in group)
     if not newest:
-        return f"{subject} no good backup on {storage} in the latest logs."
+        return f"{subject} no good backup on {target} in the latest logs."
     other_runs = fetch_runs_of_other_jobs(history, job)
     is_complete = all(
         find_start_of_backup_record(history, logs, o.machine, o.last_good_time, other_runs) == 0
@@ -80,7 +79,7 @@ def _explain_last_backups(
     if oldest < newest - DAY:
         since += f", and one of them since {times.format_with_age(oldest)}"
     noun = "backup" if is_complete else "known backup"
-    return f"{subject} had no {noun} on {storage} since {since}."
+    return f"{subject} had no {noun} on {target} since {since}."
 
 
 def _advise_on_catching_up(context: RuleContext, job: BackupJob) -> str:

@@ -17,11 +17,11 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import existed_at
+from ....cluster.tasks.backup_targets import format_target
 from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine
 from ....text.formatting import group_by, inflect, join_truncated
 from ....text.names import join_machine_names
-from ....text.sanitize import quote
 from ...explanations.backup_jobs import explain_blocking_backup
 from ..base import Finding, RuleContext, Severity
 from .backup_outcomes import BackupOutcome
@@ -32,7 +32,7 @@ def check_missing_backups(
 ) -> Iterator[Finding]:
     """Report the jobs without any backup. A machine that is new to a working job is no problem."""
     missing = [outcome for outcome in outcomes if outcome.last == NO_BACKUP]
-    missing_by_job = group_by(missing, lambda o: due[o.machine.vm_id, o.storage][0])
+    missing_by_job = group_by(missing, lambda o: due[o.machine.vm_id, o.target][0])
     waiting = []
     for job, group in missing_by_job.items():
         machines = [outcome.machine for outcome in group]
@@ -40,17 +40,17 @@ def check_missing_backups(
             yield Finding(Severity.NOTICE, _explain_job_without_backups(context, job))
         else:
             waiting += group
-    for storage, group in group_by(waiting, lambda outcome: outcome.storage).items():
+    for target, group in group_by(waiting, lambda outcome: outcome.target).items():
         names = join_machine_names(outcome.machine for outcome in group)
         verb = inflect(group, "has", "have")
-        text = f"{names} {verb} no known backup on storage {quote(storage)} yet."
+        text = f"{names} {verb} no known backup on {format_target(target)} yet."
         yield Finding(Severity.OK, text)
 
 
 def _probe_was_due_for(context: RuleContext, job: BackupJob, machines: list[Machine]) -> bool:
     """Whether a job should have written a backup of one of the machines to its storage."""
     # On a real cluster, next-run has skipped a run, which then looked like the last one.
-    if not 0 < job.last_due <= context.reader.now or job.row.get("dumpdir"):
+    if not 0 < job.last_due <= context.reader.now:
         return False
     history = context.fetch_history()
     return any(existed_at(history, machine, job.last_due) for machine in machines)
@@ -63,18 +63,18 @@ def _probe_no_results(context: RuleContext, job: BackupJob) -> bool:
         for m in context.fetch_all_machines()
         if job_includes_machine(job.row, m) and not m.template
     ]
-    due = {(machine.vm_id, job.storage): (job, machine) for machine in machines}
+    due = {(machine.vm_id, job.target): (job, machine) for machine in machines}
     logs = fetch_backup_logs(context.fetch_history(), machines, due)
     if any(_may_be_run_without_results(log, job) for log in logs):
         return False
-    return not any(get_backup_results(logs, machine.vm_id, job.storage) for machine in machines)
+    return not any(get_backup_results(logs, machine.vm_id, job.target) for machine in machines)
 
 
 def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:
     """Whether a log may be of the job's last run, but is unreadable, failed or unfinished."""
     if not job.was_last_due_for(log.task):
         return False
-    return not log.storage or (log.storage == job.storage and not log.task.succeeded)
+    return not log.targets or (job.target in log.targets and not log.task.succeeded)
 
 
 def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
@@ -85,7 +85,7 @@ def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
     gap = f" Its runs on {unread} could not be checked." if unread else ""
     return (
         f"Backup job {job.name} was due {when}, but none of its machines has a known backup on "
-        f"storage {quote(job.storage)}.{gap} {_explain_next_step(context, job)}"
+        f"{format_target(job.target)}.{gap} {_explain_next_step(context, job)}"
     )
 
 

@@ -113,7 +113,7 @@ def _explain_slow_container(context: RuleContext, log: BackupLog, logs: list[Bac
     seconds = int(context.reader.now) - _find_end_of_previous_machine(log)
     for earlier in logs:
         result = earlier.results.get(machine.vm_id)
-        if result and result.is_good and result.start_time and earlier.storage == log.storage:
+        if result and result.is_good and result.start_time and earlier.target == log.target:
             usual = result.end_time - result.start_time
             if seconds >= max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
                 return (

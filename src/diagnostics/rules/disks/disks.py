@@ -48,11 +48,18 @@ from ....cluster.storage.storages import (
     fetch_untraced_storages,
 )
 from ....models import Disk, ProxmoxError
-from ....text.formatting import format_percent, group_by, join_present, join_truncated
+from ....text.formatting import (
+    format_duration,
+    format_percent,
+    group_by,
+    join_present,
+    join_truncated,
+)
 from ....text.guide import cite_guide
 from ....text.names import format_names_or_count, format_storage_names
 from ....text.sanitize import quote, sanitize
 from ....transport.api import wait_for_all, wait_for_result
+from ....transport.cache import Ttl
 from ....transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_bool
@@ -133,7 +140,21 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
             finding = _check_disk_outside_pools(disk, row, users)
         else:
             finding = _build_disk_finding(context, disk, row, users)
-        yield finding._replace(machines=users.machines + users.possible_machines)
+        yield finding._replace(
+            text=join_present(finding.text, _explain_age(reader, disk.node), separator=" "),
+            machines=users.machines + users.possible_machines,
+        )
+
+
+def _explain_age(reader: ClusterReader, node: str) -> str:
+    """Give the age of an old list of disks, because a disk may have been replaced since.
+
+    A list that stands in after a timeout has no known age. Its gap says that it is old.
+    """
+    age = int(reader.get_cache_age(CACHED_DISK_LIST, node) or 0)
+    if age <= Ttl.RECENT_DISK_LIST or reader.peek(CACHED_DISK_LIST, node, timeout=0) is None:
+        return ""
+    return f"This reading is {format_duration(age)} old, and list_storage reads it anew."
 
 
 def _fetch_users(
@@ -178,7 +199,7 @@ def _check_ceph_disk(context: RuleContext, disk: Disk, row: DiskRow, users: Disk
             text += f" Before you remove it, see {OSD_GUIDE_SECTION}."
         return finding._replace(text=text, storages=[*finding.storages, *storages])
     text = join_present(
-        f"Disk {_describe_disk_problems(disk)}. It is used for {role}.",
+        f"{_describe_disk_problems(disk)} It is used for {role}.",
         _describe_passthrough(users),
         _advise_on_heat(disk, row) or OSD_REPLACEMENT_ADVICE,
         separator=" ",
@@ -202,7 +223,7 @@ def _check_disk_of_guests(
     reader: ClusterReader, disk: Disk, row: DiskRow, users: DiskUsers
 ) -> Finding:
     text = join_present(
-        f"Disk {_describe_disk_problems(disk)}.",
+        _describe_disk_problems(disk),
         _describe_passthrough(users),
         _advise_on_heat(disk, row) or PASSED_THROUGH_DISK_ADVICE,
         not users.has_whole_disk and f"Check with lsblk whether {disk.node} uses the disk too.",
@@ -238,7 +259,7 @@ def _check_disk_outside_pools(disk: Disk, row: DiskRow, users: DiskUsers) -> Fin
     may_have_guest = bool(users.possible_machines)
     advice = GUEST_OR_FORMER_POOL_DISK_ADVICE if may_have_guest else FORMER_POOL_DISK_ADVICE
     text = join_present(
-        f"Disk {_describe_disk_problems(disk)}.",
+        _describe_disk_problems(disk),
         f"It has ZFS partitions, but is in no imported pool of {disk.node}.",
         _describe_passthrough(users),
         _advise_on_heat(disk, row) or advice,
@@ -281,7 +302,7 @@ def _build_disk_finding(
         advice = "Replace it." if users.is_complete else UNKNOWN_USE_ADVICE
     may_be_used = bool(contents or users.possible_machines)
     text = join_present(
-        f"Disk {_describe_disk_problems(disk)}.",
+        _describe_disk_problems(disk),
         _describe_passthrough(users),
         contents and f"{'The disk is also' if users.machines else 'It is'} used for {contents}.",
         not may_be_used and users.is_complete and "It is unused.",
@@ -383,7 +404,8 @@ def _describe_disk_problems(disk: Disk) -> str:
     if disk.worn and disk.worn >= WORN_OUT_RATIO:
         problems.append(f"used {format_percent(disk.worn)} of its rated life")
     problems += disk.smart_problems or ()
-    return f"{disk.device} on {disk.node} has {' and '.join(problems)}"
+    text = f"Disk {disk.device} on {disk.node} has {' and '.join(problems)}."
+    return f"{text} Its serial number is {disk.serial}." if disk.serial else text
 
 
 def _advise_on_heat(disk: Disk, row: DiskRow) -> str:

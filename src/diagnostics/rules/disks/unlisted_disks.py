@@ -27,7 +27,7 @@ def check_passed_through_disks(context: RuleContext) -> Iterator[Finding]:
         for node, disks in group_by(needed, lambda disk: disk.vm.node).items()
     ]
     unlisted = [disk for worker in workers for disk in worker.result() or ()]
-    for disks in group_by(unlisted, lambda disk: disk.vm.vm_id).values():
+    for disks in group_by(unlisted, lambda disk: (disk.vm.vm_id, disk.may_be_remote)).values():
         yield _build_finding(disks)
 
 
@@ -36,10 +36,14 @@ def _build_finding(disks: list[NeededDisk]) -> Finding:
     vm = disks[0].vm
     subject = inflect(disks, "a disk that is", f"{len(disks)} disks that are")
     paths = join_truncated(f"{disk.device.name} ({disk.device.option})" for disk in disks)
+    effect = f"Without {inflect(disks, 'it', 'them')}"
+    if disks[0].may_be_remote:
+        this_disk = inflect(disks, "this disk", "one of these disks")
+        effect = f"Proxmox lists no NVMe over TCP or RDMA. If {this_disk} is local"
     text = (
         f"Node {vm.node} does not list {subject} passed through to {vm.short}: {paths}. "
-        f"Without {inflect(disks, 'it', 'them')}, the VM cannot start again, so a reboot would "
-        f"leave it off. Run ls -l /dev/disk/by-id on {vm.node} to see whether "
+        f"{effect}, the VM cannot start again, so a reboot would leave it off. Run "
+        f"ls -l /dev/disk/by-id on {vm.node} to see whether "
         f"{inflect(disks, 'the disk is', 'the disks are')} gone or renamed."
     )
     return Finding(Severity.WARNING, text, machines=[vm])

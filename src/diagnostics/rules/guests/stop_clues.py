@@ -21,7 +21,8 @@ def explain_memory_before_stops(history: TaskHistory, stops: list[Stop]) -> str:
     vm_stops = [
         (stop, _find_node(history, stop))
         for stop, window in _list_unexplained(stops)
-        if stop.machine.type == "qemu" and window.is_exact and not stop.time_range
+        if stop.machine.type == "qemu" and window.is_exact
+        if not stop.time_range or stop.cause is StopCause.NO_STOP_TASK  # a backup's range
     ]
     reader.prefetch(NODE_RRD_DAY, nodes={node for _, node in vm_stops})
     sentences = []
@@ -32,8 +33,9 @@ def explain_memory_before_stops(history: TaskHistory, stops: list[Stop]) -> str:
             figure = f"the memory of {node} was {format_percent(ratio)} used"
             if memory.zfs_cache:
                 figure += f", including {format_bytes(memory.zfs_cache)} of ZFS cache"
-            subject = f"the stop of {stop.machine.short}" if len(stops) > 1 else "the stop"
-            sentences.append(f"Just before {subject}, {figure}.")
+            name = f" of {stop.machine.short}" if len(stops) > 1 else ""
+            event = f"the process{name} ended" if stop.time_range else f"the stop{name}"
+            sentences.append(f"Just before {event}, {figure}.")
     return " ".join(sentences[:MAX_MEMORY_FIGURES])
 
 

@@ -11,7 +11,7 @@ from ....cluster.guests.unwanted_stops import (
 )
 from ....cluster.history.boots import fetch_next_boot
 from ....cluster.history.running_tasks import probe_excused_by_task
-from ....cluster.history.stops import Stop, StopCause
+from ....cluster.history.stops import Stop, StopCause, probe_hibernated
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import NODE_TASKS, TaskHistory
@@ -49,7 +49,9 @@ def check_stopped_machines(context: RuleContext) -> Iterator[Finding]:
         yield _check_recurring_stops(history, recurring[vm_id])
     yield from _check_shutdowns_during_tasks(context)
     if unwanted.old:
-        yield Finding(Severity.NOTICE, _describe_old_stops(unwanted.old))
+        text = _describe_old_stops(unwanted.old)
+        locks = _explain_leftover_locks(history, unwanted.old)
+        yield Finding(Severity.NOTICE, join_present(text, locks, separator=" "))
     requested = [
         stop
         for stop in stops
@@ -140,6 +142,7 @@ def _check_unexpected_stops(
         text = join_present(
             text,
             _explain_running_tasks(reader, machines),
+            _explain_leftover_locks(context.fetch_history(), group),
             explain_memory_before_stops(context.fetch_history(), group),
             starts_at_boot and explain_journal_search(context.fetch_history(), group),
             separator=" ",
@@ -164,6 +167,20 @@ def _explain_start_at_boot_off(history: TaskHistory, stops: list[Stop]) -> str:
         return ""
     names = "" if len(machines) == len(stops) else f" for {format_names_or_ids(machines)}"
     return f" Start at boot is off{names}."
+
+
+def _explain_leftover_locks(history: TaskHistory, stops: list[Stop]) -> str:
+    vms = [
+        stop.machine
+        for stop in stops
+        if stop.machine.lock == "suspended" and not probe_hibernated(history, stop)
+    ]
+    if not vms:
+        return ""
+    return (
+        f"Before a start, check {join_machine_names(vms)} for the outdated memory of an earlier "
+        'hibernation: the lock "suspended" is left over, and a start would try to load it.'
+    )
 
 
 def _explain_running_tasks(reader: ClusterReader, machines: list[Machine]) -> str:

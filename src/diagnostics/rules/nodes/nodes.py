@@ -11,7 +11,7 @@ from ....cluster.history.boots import (
     probe_booting,
     probe_shutting_down,
 )
-from ....cluster.history.outages import fetch_contact_losses
+from ....cluster.history.outages import fetch_ends_of_metrics
 from ....cluster.history.stop_times import StopWindow
 from ....cluster.nodes.load import fetch_arc_sizes
 from ....cluster.nodes.nodes import (
@@ -96,7 +96,7 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
         text = f"{inflect(nodes, 'Node', 'Nodes')} {join_truncated(nodes)}"
         text += f" {inflect(nodes, 'is', 'are')} {outage.problem}."
         if context.topic > Topic.STATUS and reader.offline.issuperset(nodes):
-            text += _explain_contact_losses(context, nodes)
+            text += _explain_ends_of_metrics(context, nodes)
         if machines:
             text += f" Affected machines: {format_names_or_count(machines)}."
         if outage.is_member:
@@ -143,13 +143,13 @@ def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
     return None
 
 
-def _explain_contact_losses(context: RuleContext, nodes: list[str]) -> str:
-    """Say when contact was lost, with a leading space. The node that answers may be cut off."""
+def _explain_ends_of_metrics(context: RuleContext, nodes: list[str]) -> str:
+    """Give the measurement, with a leading space. A node may have been online for hours more."""
     times = context.reader.fetch_time_formatter()
-    windows = fetch_contact_losses(context.fetch_history(), nodes)
+    windows = fetch_ends_of_metrics(context.fetch_history(), nodes)
     groups = group_by(windows, lambda node: _format_window(windows[node], times))
     return "".join(
-        f" Contact with {join_truncated(group)} was lost {when}." for when, group in groups.items()
+        f" The metrics of {join_truncated(group)} ended {when}." for when, group in groups.items()
     )
 
 

@@ -57,11 +57,10 @@ def check_qdevice(context: RuleContext) -> Iterator[Finding]:
         consequence = "The cluster may already have lost quorum, which pvecm status shows."
     else:
         consequence = "The cluster may lose quorum if a node fails."
-    node = context.reader.fetch_serving_node()  # the other nodes' links are not visible
-    subject = f"Node {node}" if node else "The serving node"
     text = (
-        f"{subject} cannot reach the QDevice at {host}: {quote(state)}. {consequence} Run "
-        "systemctl status corosync-qnetd on the QDevice host."
+        f"At least one node cannot reach the QDevice at {host}: {quote(state)}. {consequence} Run "
+        "pvecm status on each node to see which, and systemctl status corosync-qnetd on the "
+        "QDevice host."
     )
     yield Finding(Severity.WARNING, text)
 

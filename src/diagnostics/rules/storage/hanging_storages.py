@@ -54,9 +54,9 @@ RESTART_STEPS = (
     "Then run systemctl restart pvestatd if its report stays overdue. Finally, to replace any "
     "stuck API workers, run systemctl reload pvedaemon."
 )
-OLD_FIGURES = "Storage figures are old or missing."
+OLD_FIGURES = "Storage figures may be old or missing."
 WITHHELD = (
-    "Storage figures are old or missing until pvestatd reports again, because requesting them "
+    "Storage figures may be old or missing until pvestatd reports again, because requesting them "
     "could block logins to Proxmox."
 )
 

@@ -234,15 +234,12 @@ def _explain_next_step(
         return UNREADABLE_STORAGE_ADVICE
     if forecast.is_filled_by_others and fetch_zfs_pool_name(context.reader, first, all_storages):
         return ZFS_ADVICE.format(node=first.nodes[0])
-    return advise_on_space(group, _probe_can_be_trimmed(context, group))
+    return advise_on_space(group, _probe_holds_containers(context, group))
 
 
-def _probe_can_be_trimmed(context: RuleContext, group: list[Storage]) -> bool:
-    """Whether a thin pool is known to hold containers.
-
-    A VM's trim needs the option discard. Once the space has run out, containers can be read-only.
-    """
-    names = {s.storage for s in group if s.type == "lvmthin" and not has_run_out(s)}
+def _probe_holds_containers(context: RuleContext, group: list[Storage]) -> bool:
+    """Whether a thin pool is known to hold containers."""
+    names = {s.storage for s in group if s.type == "lvmthin"}
     if not names:
         return False
     # The finding about a nearly full pool reads all configurations anyway, for the largest disks.
@@ -329,9 +326,16 @@ def _describe_usage(group: list[Storage]) -> str:
     other_names = join_with_and(
         [f"storage {quote(other.storage)}" if other.type else "the root disk" for other in others]
     )
-    space = "file system" if _is_one_file_system(group) else "free space"
-    text += f". It shares its {space} with {other_names}." if others else "."
+    text += f". It {_describe_sharing(group)} with {other_names}." if others else "."
     return join_present(text, describe_forecast(first, is_subject=True), separator=" ")
+
+
+def _describe_sharing(group: list[Storage]) -> str:
+    """Only equal figures show a common file system, and two equal data disks can have them too."""
+    if not _is_one_file_system(group):
+        return "shares its free space"
+    is_root_disk = any(not storage.type for storage in group)
+    return f"{'shares' if is_root_disk else 'appears to share'} its file system"
 
 
 def _is_one_file_system(group: list[Storage]) -> bool:

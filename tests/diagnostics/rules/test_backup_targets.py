@@ -1,0 +1,123 @@
+"""Test backups that name no storage, and which later task supersedes a failed one."""
+
+import pytest
+
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    PREVIOUS_NIGHT,
+    THIS_MORNING,
+    backup_log_path,
+    build_backup_recording,
+)
+from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.scenarios import Scenario
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
+from tests.support.transcripts import run_scenario
+
+ON_LOCAL = "INFO: creating vzdump archive '/var/lib/vz/dump/vzdump-qemu-100.vma.zst'"
+ON_SERVER = "INFO: creating Proxmox Backup Server archive 'vm/100/2026-12-17T20:00:00Z'"
+HOOK_ERROR = "command '/usr/local/bin/hook.sh job-end' failed: exit code 1"
+LOOKUP = {"tool": "list_machines", "name": "100"}
+
+
+@pytest.fixture
+def call(monkeypatch):
+    def call(*overrides, tool="list_infrastructure", **arguments):
+        recorded = build_backup_recording(THIS_MORNING, *overrides)
+        return run_scenario(Scenario("", recorded, tool, arguments, 0), monkeypatch)[0]
+
+    return call
+
+
+def list_warnings(answer):
+    return [line for line in answer.data["attention"] if line.startswith("WARNING")]
+
+
+def add_job_without_storage(recorded):
+    add_backup_job(LAST_NIGHT, vmid="100")(recorded)
+    del recorded["before"]["/cluster/backup"]["data"][0]["storage"]
+
+
+def add_plain_backup(start, archive_line, **options):
+    def override(recorded):
+        add_backup_task(start, 100, options="100", **options)(recorded)
+        recorded["before"][backup_log_path(start)]["data"].insert(3, {"t": archive_line})
+
+    return override
+
+
+def test_a_default_storage_that_the_log_does_not_name_is_not_called_local(call):
+    state = add_job_without_storage, add_plain_backup(LAST_NIGHT, ON_SERVER)
+    overview, details = call(*state), call(*state, **LOOKUP)
+    assert "was backed up to the node's default storage" in overview.text
+    assert "last_backup_storage" not in details.data["machines"][0]
+    assert '"local"' not in overview.text + details.text
+    assert "root disk" not in overview.text
+
+
+def test_the_path_of_an_archive_proves_local(call):
+    backup = add_plain_backup(LAST_NIGHT, ON_LOCAL)
+    assert call(backup, **LOOKUP).data["machines"][0]["last_backup_storage"] == "local"
+    assert 'was backed up to storage "local"' in call(add_job_without_storage, backup).text
+
+
+@pytest.mark.parametrize(
+    ("job", "line", "target"),
+    [
+        (add_job_without_storage, ON_LOCAL, 'storage "local"'),
+        (add_job_without_storage, ON_SERVER, "the node's default storage"),
+        (add_backup_job(LAST_NIGHT, vmid="100", storage="local"), ON_LOCAL, 'storage "local"'),
+    ],
+)
+def test_a_missed_run_is_still_reported(call, job, line, target):
+    (warning,) = list_warnings(call(job, add_plain_backup(LAST_NIGHT - 3 * DAY, line)))
+    assert f"has had no backup on {target} since" in warning
+
+
+@pytest.mark.parametrize(("line", "count"), [(ON_LOCAL, 0), (ON_SERVER, 1)])
+def test_a_plain_backup_repairs_a_job_for_local_only_if_it_went_there(call, line, count):
+    job = add_backup_job(LAST_NIGHT, vmid="100", storage="local")
+    failure = add_backup_task(LAST_NIGHT, 100, options="100 --storage local", _100="got timeout")
+    assert (
+        len(list_warnings(call(job, failure, add_plain_backup(LAST_NIGHT + HOUR, line)))) == count
+    )
+
+
+@pytest.mark.parametrize(("line", "count"), [(ON_LOCAL, 0), (ON_SERVER, 1)])
+def test_a_backup_to_local_repairs_a_job_without_storage_only_if_that_is_local(call, line, count):
+    state = (
+        add_job_without_storage,
+        add_plain_backup(PREVIOUS_NIGHT, line),
+        add_backup_task(LAST_NIGHT, 100, options="100", _100="got timeout"),
+        add_backup_task(LAST_NIGHT + HOUR, 100, options="100 --storage local", by="user"),
+    )
+    assert len(list_warnings(call(*state))) == count
+
+
+@pytest.mark.parametrize(("later_ids", "count"), [((102, 200), 1), ((100, 101), 0)])
+def test_only_a_task_with_the_same_guests_supersedes_a_failed_hook(call, later_ids, count):
+    failure = {"status": HOOK_ERROR, "end": (f"TASK ERROR: {HOOK_ERROR}",)}
+    options = f"{' '.join(map(str, later_ids))} --storage nas"
+    answer = call(
+        add_backup_job(LAST_NIGHT, vmid="100,101"),
+        add_backup_task(LAST_NIGHT, 100, 101, options="100 101 --storage nas", **failure),
+        add_backup_task(LAST_NIGHT + HOUR, *later_ids, options=options),
+    )
+    assert sum("job-end" in warning for warning in list_warnings(answer)) == count
+
+
+def test_an_unread_log_is_not_blamed_on_an_offline_node(call):
+    answer = call(
+        set_row("/nodes", "node", "pve2", status="offline"),
+        add_backup_task(PREVIOUS_NIGHT, 100),
+        add_backup_task(LAST_NIGHT, 100),
+        set_response(backup_log_path(LAST_NIGHT), None, 502, "Bad Gateway"),
+        **LOOKUP,
+    )
+    assert "Later ones could not be checked: a backup's log could not be read." in answer.text
+
+
+def test_the_rtime_of_an_upgraded_host_hides_no_failed_backup(call):
+    state = add_backup_job(LAST_NIGHT, vmid="100"), add_backup_task(LAST_NIGHT, 100, _100="timeout")
+    rtime = set_resource("qemu/100", rtime=(LAST_NIGHT + HOUR) * 1000)
+    assert list_warnings(call(*state, rtime)) == list_warnings(call(*state)) != []
