@@ -83,8 +83,11 @@ def refuse_if_impossible(request: PowerRequest) -> None:
     is_hibernated = machine.lock == "suspended"
     if action == "reboot" and machine.status == "stopped":
         if is_hibernated:
-            cause = f"{machine.label} is hibernated, so it cannot be rebooted"
-            raise ProxmoxError(cause, "Call start_machine to resume it from its saved state.")
+            raise ProxmoxError(
+                f"{machine.label} is off and locked as hibernated, so it cannot be rebooted",
+                "If list_machines with its name does not call that lock left over, call "
+                "start_machine to resume it from its saved memory.",
+            )
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")
     _refuse_if_blocked_by_ha(request)

@@ -233,7 +233,7 @@ def _format_details_column(machine: Machine) -> str:
     if machine.lock_without_task:
         lock = f"{lock} but no task is running"
     elif machine.status == "stopped" and machine.lock == "suspended":
-        lock = "hibernated, resumes when started"
+        lock = "locked as hibernated, a start loads its saved memory"
     task = None
     if machine.task:
         may_be_ha = machine.managed and machine.task.user == ROOT_USER

@@ -84,6 +84,14 @@ class BackupJob:
         """Whether a task started when the job was last due."""
         return 0 <= task.start_time - self.last_due < JOB_START_TOLERANCE
 
+    def may_have_target_of(self, log: BackupLog) -> bool:
+        """Until a task logs its target, only its start time links it to a job.
+
+        If the default storage is down, the task's error names it, but the job does not.
+        """
+        is_unknown = not log.targets or (self.target == DEFAULT_TARGET and not log.command)
+        return self.target in log.targets or (is_unknown and self.was_last_due_for(log.task))
+
 
 DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and target
 
@@ -156,7 +164,9 @@ def command_includes_machine(log: BackupLog, machine: Machine) -> bool:
 
 def parse_selection(log: BackupLog) -> tuple[object, ...]:
     """Return a key that is equal for the logs whose commands select the same machines."""
-    return tuple(_parse_command(log.command).values())
+    logged = _parse_command(log.command)
+    ids = map(_parse_vm_ids, (logged["vmid"], logged["exclude"]))
+    return *ids, logged["pool"], parse_bool(logged["all"])  # "Run now" adds --all 0
 
 
 def _parse_command(command: str) -> BackupJobRow:

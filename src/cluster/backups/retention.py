@@ -13,6 +13,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
 from ...transport.values import parse_bool, parse_int
+from ..tasks.backup_targets import LOCAL_AS_DEFAULT
 from .backups import (
     BackupJobRow,
     fetch_enabled_jobs,
@@ -62,15 +63,21 @@ def explain_retention(
         elif "last" in retention and not parse_bool(other.get("protected")):
             counted.append(other)
     if counted:
-        setting += f", but the backups of {_format_jobs(counted)} count towards that too"
+        verb = "count" if _have_same_target(job, counted) else "may count"
+        setting += f", but the backups of {_format_jobs(counted)} {verb} towards that too"
     if not pruning:
         return setting
     subject = f"{'and' if counted else 'but'} {_format_jobs(pruning)}"
-    if not all(_fetch_retention(reader, other, reads_storage) for other in pruning):
+    is_known = all(_fetch_retention(reader, other, reads_storage) for other in pruning)
+    if not (is_known and _have_same_target(job, pruning)):
         return f"{setting}, {subject} may prune the same backups by another retention"
     verb = inflect(pruning, "prunes", "prune")
     owner = inflect(pruning, "its", "their")
     return f"{setting}, {subject} {verb} the same backups by {owner} own retention"
+
+
+def _have_same_target(job: BackupJobRow, others: list[BackupJobRow]) -> bool:
+    return all(get_job_target(other) == get_job_target(job) for other in others)
 
 
 def _format_jobs(jobs: list[BackupJobRow]) -> str:
@@ -103,10 +110,14 @@ def _fetch_jobs_with_same_backups(
     return [
         other
         for other in fetch_enabled_jobs(reader)
-        if get_job_target(other) == get_job_target(job)
+        if _may_be_same_target(get_job_target(other), get_job_target(job))
         if other["id"] != job["id"]
         if any(job_includes_machine(job, m) and job_includes_machine(other, m) for m in machines)
     ]
+
+
+def _may_be_same_target(first: str, second: str) -> bool:
+    return first == second or {first, second} == set(LOCAL_AS_DEFAULT)
 
 
 def _may_prune_more(other: Retention, own: Retention, reads_storage: bool) -> bool:

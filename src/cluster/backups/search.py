@@ -171,12 +171,7 @@ def _filter_and_sort(
 def _merge_local_with_default(logs: list[BackupLog]) -> list[BackupLog]:
     """Treat "local" and a node's default storage as one, if the newest evidence shows that."""
     defaults = [log for log in logs if DEFAULT_TARGET in log.targets]
-    # A good backup has logged its archive's path. One that failed early shows nothing.
-    elsewhere = {
-        log.task
-        for log in defaults
-        if not log.storage and any(result.is_good for result in log.results.values())
-    }
+    elsewhere = {log.task for log in defaults if log.has_begun_archive and not log.storage}
     is_local_by_node = {
         log.task.node: bool(log.storage)
         for log in reversed(defaults)

@@ -462,10 +462,14 @@ def probe_hibernated(history: TaskHistory, stop: Stop) -> bool:
         return False
     if not (stop.window and (stop.time or stop.run in fetch_runs(history, machine))):
         return True
+    tasks = get_lifetime(history, machine).tasks
+    hibernations = [task for task in tasks if task.operation is Operation.HIBERNATE]
+    index = history.indexes.get(machine.node)
+    if not (hibernations or (index and index.complete_since)):  # nothing dates the lock
+        return True
     since = stop.window.earliest - RRD_TOLERANCE
     return history.find_start_of_record([machine.node]) > since or any(
-        task.operation is Operation.HIBERNATE and task.overlaps(since, math.inf)
-        for task in get_lifetime(history, machine).tasks
+        task.overlaps(since, math.inf) for task in hibernations
     )
 
 

@@ -13,10 +13,12 @@ from .backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, get_storage_name, 
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
-STORAGE_LINE = re.compile(r"(?:--storage|activate storage|storage information for) '?([^' ]+)")
+STORAGE_ERROR = re.compile(r"(?:activate storage|storage information for) '?([^' ]+)")
+STORAGE_OPTION = re.compile(r" --storage '?([^' ]+)")
 DUMPDIR_OPTION = re.compile(r" --dumpdir ('[^']*'|\S+)")
 STDOUT_LINE = "INFO: sending archive to stdout"  # the logged command line omits --stdout
 COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
+ARCHIVE_LINE = re.compile(r"INFO: creating .+ archive '")
 START_LINE = re.compile(r"INFO: Starting Backup of VM (\d+) \(", re.ASCII)
 FAILURE_LINE = re.compile(r"ERROR: Backup of VM (\d+) failed - (.*)", re.ASCII)
 # The date format is strict because a hook script may log the same words with another format.
@@ -118,6 +120,7 @@ class BackupLog(NamedTuple):
     progress: str = ""  # that machine's last progress line, if it has one
     failed_notification_targets: tuple[str, ...] = ()
     is_stopping_guest: bool = False  # the log ends with the attempt to shut `current_id` down
+    has_begun_archive: bool = False  # so the log shows whether that is on "local"
 
     @property
     def target(self) -> str:
@@ -183,11 +186,14 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         progress=sanitize(_find_first(PROGRESS_LINE, section[::-1])),
         failed_notification_targets=tuple(FAILED_NOTIFICATION_LINE.findall("\n".join(lines))),
         is_stopping_guest=lines[-1:] == [GUEST_STOP_LINE],
+        has_begun_archive=any(map(ARCHIVE_LINE.match, lines))
+        or any(result.is_good or result.full_target_error for result in results.values()),
     )
 
 
 def _parse_targets(command: str, lines: list[str], has_results: bool) -> tuple[str, ...]:
-    if storage := parse_storage_name([command, *lines]):
+    # vzdump activates its target before it logs the command. Later errors name a guest's storage.
+    if storage := _find_first(STORAGE_OPTION, [command]) if command else parse_storage_name(lines):
         return (storage,)
     if dumpdir := _find_first(DUMPDIR_OPTION, [command]):
         return (parse_directory(dumpdir.strip("'")),)
@@ -247,8 +253,8 @@ def _end_stale_task(task: Task, lines: list[str], results: dict[int, BackupResul
 
 
 def parse_storage_name(lines: list[str]) -> str:
-    """Return the storage that a backup's log or exit status names, or "" if it names none."""
-    return _find_first(STORAGE_LINE, lines)
+    """Return the storage that a backup's error names, or "" if it names none."""
+    return _find_first(STORAGE_ERROR, lines)
 
 
 def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:

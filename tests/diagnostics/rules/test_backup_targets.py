@@ -1,11 +1,14 @@
 """Test backups that name no storage, and which later task supersedes a failed one."""
 
+from functools import partial
+
 import pytest
 
 from tests.support.backup_nights import (
     LAST_NIGHT,
     PREVIOUS_NIGHT,
     THIS_MORNING,
+    add_failed_backup,
     backup_log_path,
     build_backup_recording,
 )
@@ -33,9 +36,9 @@ def list_warnings(answer):
     return [line for line in answer.data["attention"] if line.startswith("WARNING")]
 
 
-def add_job_without_storage(recorded):
-    add_backup_job(LAST_NIGHT, vmid="100")(recorded)
-    del recorded["before"]["/cluster/backup"]["data"][0]["storage"]
+def add_job_without_storage(recorded, **options):
+    add_backup_job(LAST_NIGHT, **{"vmid": "100", **options})(recorded)
+    del recorded["before"]["/cluster/backup"]["data"][-1]["storage"]
 
 
 def add_plain_backup(start, archive_line, **options):
@@ -94,10 +97,60 @@ def test_a_backup_to_local_repairs_a_job_without_storage_only_if_that_is_local(c
     assert len(list_warnings(call(*state))) == count
 
 
-@pytest.mark.parametrize(("later_ids", "count"), [((102, 200), 1), ((100, 101), 0)])
+def test_a_full_backup_server_is_not_blamed_on_the_former_default(call):
+    error = "inserting chunk on store 'ds' failed for abc - No space left on device (os error 28)"
+    state = (
+        add_job_without_storage,
+        add_plain_backup(PREVIOUS_NIGHT, ON_LOCAL),
+        add_plain_backup(LAST_NIGHT, ON_SERVER, _100=error),
+    )
+    (warning,) = list_warnings(call(*state))
+    assert "to the node's default storage failed" in warning
+    assert "no room" not in call(*state, tool="list_storage").text
+
+
+@pytest.mark.parametrize("ids", [(100,), (100, 101)])
+def test_a_run_whose_default_storage_is_down_has_failed_and_was_not_missed(call, ids):
+    error = "could not activate storage 'pbs': storage 'pbs' is disabled"
+    answer = call(
+        partial(add_job_without_storage, vmid=",".join(map(str, ids))),
+        add_plain_backup(LAST_NIGHT - 3 * DAY, ON_SERVER),
+        add_failed_backup(LAST_NIGHT, error, id="100" if ids == (100,) else ""),
+    )
+    assert all(error in warning for warning in list_warnings(answer))
+    assert sum("VM 100" in warning for warning in list_warnings(answer)) == 1
+    assert "may be new" not in answer.text
+
+
+def test_the_storage_of_a_guests_disk_is_not_taken_for_the_target(call):
+    options = "100 101 --dumpdir /mnt/usb"
+    answer = call(
+        partial(add_job_without_storage, vmid="100,101", dumpdir="/mnt/usb"),
+        add_backup_task(PREVIOUS_NIGHT, 100, 101, options=options),
+        add_backup_task(
+            LAST_NIGHT, 100, 101, options=options, _101="unable to activate storage 'ssd2'"
+        ),
+    )
+    (warning,) = list_warnings(answer)
+    assert 'to directory "/mnt/usb" failed' in warning
+
+
+def test_a_job_for_local_may_prune_the_backups_of_a_job_without_storage(call):
+    answer = call(
+        partial(add_job_without_storage, id="a", **{"prune-backups": {"keep-last": "7"}}),
+        add_backup_job(
+            LAST_NIGHT, id="b", vmid="100", storage="local", **{"prune-backups": {"keep-last": "1"}}
+        ),
+    )
+    assert 'keeps last 7, but job "b" may prune the same backups' in answer.text
+
+
+@pytest.mark.parametrize(
+    ("later_ids", "count"), [((102, 200), 1), ((100, 101), 0), ((101, 100), 0)]
+)
 def test_only_a_task_with_the_same_guests_supersedes_a_failed_hook(call, later_ids, count):
     failure = {"status": HOOK_ERROR, "end": (f"TASK ERROR: {HOOK_ERROR}",)}
-    options = f"{' '.join(map(str, later_ids))} --storage nas"
+    options = f"{' '.join(map(str, later_ids))} --storage nas --all 0"  # as from Run now
     answer = call(
         add_backup_job(LAST_NIGHT, vmid="100,101"),
         add_backup_task(LAST_NIGHT, 100, 101, options="100 101 --storage nas", **failure),

@@ -227,7 +227,7 @@ def test_a_second_hibernation_is_no_problem(ask):
     tasks = add_task_at(-4 * DAY, "qmstart", 100), add_task_at(-2 * DAY - 30, "qmsuspend", 100)
     answer = ask(*hibernate_and_resume(*tasks), tool="list_machines", name="100")
     assert not list_problems_of_vm(answer)
-    assert "hibernated, resumes when started" in answer.text
+    assert "locked as hibernated, a start loads its saved memory" in answer.text
 
 
 def test_a_hibernation_whose_task_is_forgotten_is_no_problem(ask):

@@ -346,7 +346,7 @@ def test_two_storages_on_one_drive_share_the_warning(run, second):
     elsewhere = set_row("/storage", "storage", "usb", path="/srv/backup")
     answer, _ = run(*NIGHTLY, *second, *set_usage(790, 2, "local"), elsewhere)
     (warning,) = list_section(answer, "Problems")
-    assert 'The free space is shared by storages "local", "usb", ' in warning
+    assert 'The free space appears to be shared by storages "local", "usb", ' in warning
     assert warning.count("had no room") == 1 + len(second)
     assert warning.count("vzdump deletes") == 1
     assert get_outlook(answer) == get_outlook(answer, "local") == (None, None)

@@ -171,8 +171,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
         # Another job can be due at the same time, and write to the same storage.
         and (not log.command or command_includes_machine(log, machine))
         and bool(log.error or log.fetch_error or log.task.is_running)
-        # Until a task logs its storage, only its start time links it to a job.
-        and (job.target in log.targets or (not log.targets and job.was_last_due_for(log.task)))
+        and job.may_have_target_of(log)
     )
 
 

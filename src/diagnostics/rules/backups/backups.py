@@ -106,9 +106,11 @@ def _check_last_backups(
     failures = find_failed_outcomes(
         context.fetch_machines(), logs, since, with_unresolved=not context.is_cluster_wide
     )
-    # A task that fails before it logs its storage is in both lists, once without the storage.
-    known = {(outcome.machine.vm_id, outcome.last.end_time) for outcome in problems}
-    problems += (f for f in failures if f.target or (f.machine.vm_id, f.last.end_time) not in known)
+    # A job's failure is in both lists, but its log may have another name for the target, or none.
+    known = {(o.machine.vm_id, o.last.end_time, o.last.error) for o in problems}
+    problems += (
+        f for f in failures if (f.machine.vm_id, f.last.end_time, f.last.error) not in known
+    )
     for group in _group_by_cause(problems):
         text = _describe_backup_problem(group, times) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]

@@ -195,7 +195,9 @@ def _build_advice_finding(target: FullTarget) -> Finding:
     if target.storage.active:  # du would hang on a dead mount
         sentences.append(advise_on_space(group))
     if len(target.space) > 1 and not target.shares_root_disk:
-        sentences.append(f"The free space is shared by {names}, so any of them can fill it.")
+        sentences.append(
+            f"The free space appears to be shared by {names}, so any of them may fill it."
+        )
     return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))
 
 

@@ -74,7 +74,7 @@ def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:
     """Whether a log may be of the job's last run, but is unreadable, failed or unfinished."""
     if not job.was_last_due_for(log.task):
         return False
-    return not log.targets or (job.target in log.targets and not log.task.succeeded)
+    return not log.targets or (job.may_have_target_of(log) and not log.task.succeeded)
 
 
 def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
