@@ -8,7 +8,13 @@ from base64 import b64decode
 from pathlib import Path
 
 from .models import ProxmoxError
-from .text.files import FileTooLargeError, decode_text, read_small_file
+from .text.files import (
+    SAVE_AS_UTF8,
+    FileTooLargeError,
+    MixedEncodingError,
+    decode_text,
+    read_small_file,
+)
 from .text.sanitize import sanitize
 
 CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # how companies add their own CAs
@@ -51,6 +57,10 @@ def load_ca(value: str) -> str:
         return _load_ca_file(os.path.expanduser(value.translate(RESTORE_BACKSLASHES_TABLE)))
     try:
         return _parse_certificates(value)
+    except MixedEncodingError as error:
+        raise ValueError(
+            f"The file encoded in PROXMOX_VERIFY_SSL {error}. {SAVE_AS_UTF8}"
+        ) from None
     except (OSError, ValueError):  # email programs wrap the long line
         raise ValueError(
             "PROXMOX_VERIFY_SSL contains an incomplete or damaged certificate. Copy the whole "
@@ -60,18 +70,22 @@ def load_ca(value: str) -> str:
 
 def _load_ca_file(path: str) -> str:
     """Read a PEM or DER file, and return its certificates as PEM. Raises ValueError on failure."""
+    safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
     try:
         content = read_small_file(Path(path))
         if content.startswith(b"\x30\x82"):  # DER, which Windows exports
             return _parse_certificates(ssl.DER_cert_to_PEM_cert(content))
         return _parse_certificates(decode_text(content))
+    except MixedEncodingError as error:
+        raise ValueError(
+            f"PROXMOX_VERIFY_SSL is {safe_path}, which {error}. {SAVE_AS_UTF8}"
+        ) from None
     except (OSError, ValueError) as error:
         problem = "but must be true, false or the path of a readable certificate file"
         if os.path.isdir(path):
             problem = "which is a directory instead of a certificate file"
         elif isinstance(error, FileTooLargeError):
             problem = f"which {error}"
-        safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
         raise ValueError(
             f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}. To use Proxmox's own CA, "
             f"{EXPORT_CA_STEPS}."
@@ -88,7 +102,7 @@ def _parse_certificates(text: str) -> str:
     # With `docker --env-file` or single quotes, line breaks arrive as a literal \n.
     decoded = [b64decode(re.sub(r"\\[nr]|\s", "", body), validate=True) for body in bodies]
     if decoded[0].startswith(b"-----"):
-        return _parse_certificates(decoded[0].decode())
+        return _parse_certificates(decode_text(decoded[0]))
     certificates = "".join(map(ssl.DER_cert_to_PEM_cert, decoded))
     ssl.create_default_context(cadata=certificates)
     return certificates

@@ -304,7 +304,12 @@ def test_an_env_file_in_the_working_directory_cannot_redirect_a_secret_set_elsew
 
 def test_another_programs_env_file_is_ignored(monkeypatch: Patch, tmp_path: Path) -> None:
     set_variables_in_all_sources(monkeypatch, tmp_path, [{}, {}, VALID_SETTINGS])
-    for foreign in (b"DEBUG=1", "# Clé".encode("latin-1"), b"PROXMOX_URL=https://other.lan"):
+    for foreign in (
+        b"DEBUG=1",
+        b"DEBUG=1\nA\0=\0",
+        "# Clé".encode("latin-1"),
+        b"PROXMOX_URL=https://other.lan",
+    ):
         (tmp_path / ".env").write_bytes(foreign)
         assert Settings.read().urls == (VALID_SETTINGS[URL],)
 
@@ -562,3 +567,27 @@ def test_a_host_name_can_look_like_a_variable(tmp_path, separator):
     lines = (f"{name}{separator}{value}" for name, value in values.items())
     (tmp_path / ".env").write_text("\r\n".join(lines), "utf-8-sig")
     assert Settings.read().urls == ("https://proxmox_1:8006",)
+
+
+def test_the_token_id_can_supply_the_user(tmp_path):
+    values = VALID_SETTINGS | {TOKEN_ID: "ops@pve!mcp-token"}
+    del values[USER]
+    write_env_file(tmp_path / ".env", values)
+    assert Settings.read().token_id == "ops@pve!mcp-token"
+
+
+def test_utf_16_that_was_added_to_an_env_file_is_refused(tmp_path):
+    write_env_file(tmp_path / ".env", VALID_SETTINGS | {VERIFY_SSL: "false"})
+    with (tmp_path / ".env").open("ab") as file:
+        file.write(f"\n{VERIFY_SSL}=true\r\n".encode("utf-16-le"))
+    with pytest.raises(ProxmoxError, match=r"\.env has null characters.* Save it as UTF-8"):
+        Settings.read()
+
+
+def test_utf_16_that_was_added_to_a_ca_file_is_refused(fakepve_cafile, tmp_path):
+    pem = Path(fakepve_cafile).read_text()
+    content = pem.encode() + pem.encode("utf-16-le")
+    (tmp_path / "ca.pem").write_bytes(content)
+    for value in (str(tmp_path / "ca.pem"), b64encode(content).decode()):
+        with pytest.raises(ProxmoxError, match=r"has null characters.* Save it as UTF-8"):
+            Settings.parse(VALID_SETTINGS | {VERIFY_SSL: value})
