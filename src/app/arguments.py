@@ -4,6 +4,7 @@ Input schemas have no bounds, unions or references, because some MCP clients can
 features. Other MCP clients silently replace a value that is out of bounds.
 """
 
+import atexit
 import json
 import re
 import sys
@@ -17,6 +18,7 @@ from pydantic import Field
 from pydantic.json_schema import SkipJsonSchema
 
 from .. import models
+from ..power.audit import close_all
 from ..text.formatting import inflect, join_truncated
 from ..text.identifiers import IDENTIFIER_FORMATS, MAX_TEXT_CHARS
 from ..text.sanitize import sanitize
@@ -82,19 +84,21 @@ ARGUMENT_FORMATS = {
     **dict.fromkeys(
         ("since", "until"), (rf"(?s).{{1,{MAX_TEXT_CHARS}}}", "a time such as 24h or 02:00")
     ),
-    "string": (r"[^,;[\]{}]{1,100}", "a single value of at most 100 characters, without commas"),
     "boolean": (r"true|false", "true or false"),  # not 1, "yes" or "True"
 }
+FILTER_FORMAT = (r"[^,;[\]{}]{1,100}", "a single value of at most 100 characters, without commas")
+FORMATS_BY_TOOL = {"list_machines": ARGUMENT_FORMATS | {"string": FILTER_FORMAT}}
 
 
 def parse_arguments(
-    schema: Schema, arguments: dict[str, Any], refused: list[str]
+    tool: str, schema: Schema, arguments: dict[str, Any], refused: list[str]
 ) -> dict[str, Any]:
     """Validate and convert a tool's arguments. Raises ToolError if any are invalid or `refused`.
 
     An argument that is null, blank or "null" counts as missing. So does until="now", the default.
     """
     parameters = schema["properties"]
+    formats = FORMATS_BY_TOOL.get(tool, ARGUMENT_FORMATS)
     problems = []
     if refused:
         names = join_truncated(repr(name[:40]) for name in refused)
@@ -104,12 +108,12 @@ def parse_arguments(
     for name, parameter in parameters.items():
         value = arguments.get(name)
         kind = parameter.get("type")
-        if not {name, str(kind)} & ARGUMENT_FORMATS.keys():  # of an added tool; the SDK checks it
+        if not {name, str(kind)} & formats.keys():  # of an added tool; the SDK checks it
             parsed |= {name: value} if name in arguments else {}
             continue
         # Many clients send numbers and booleans as strings.
         text = value.strip() if isinstance(value, str) else json.dumps(value)
-        pattern, expected = ARGUMENT_FORMATS.get(name) or ARGUMENT_FORMATS[kind]
+        pattern, expected = formats.get(name) or formats[kind]
         if text in ("", "null") or (name, text.lower()) == ("until", "now"):
             if name in schema.get("required", []):
                 problems.append(f"{name} is required")
@@ -160,6 +164,7 @@ class StrictServer(MCPServer[Any]):
         if sys.stderr and not log.hasHandlers():
             # The handler stays, because a power action can log its outcome after this call returns.
             log.addHandler(NonBlockingHandler())
+        atexit.register(close_all)
         super().run(*args, **kwargs)
 
     async def list_tools(self) -> Any:
@@ -185,7 +190,7 @@ class StrictServer(MCPServer[Any]):
         # Ignoring an argument can be dangerous: a caller who passes `dry_run` to stop_machine does
         # not expect the machine to stop.
         refused = [] if name in TOOLS_IGNORING_UNKNOWN_ARGUMENTS else unknown
-        parsed = parse_arguments(schemas[name], arguments, refused)
+        parsed = parse_arguments(name, schemas[name], arguments, refused)
         try:
             result: Any = await super().call_tool(name, parsed, context)
         except ToolError as error:

@@ -4,7 +4,7 @@ import json
 import logging
 import os
 from dataclasses import dataclass
-from threading import Lock
+from threading import RLock
 
 from ..models import Action
 from ..text.sanitize import sanitize
@@ -18,7 +18,7 @@ UNEXPECTED_ERROR = "unknown: an unexpected error occurred"
 MAX_OUTCOME_CHARS = 600  # room for the verdict and for an error that Proxmox gave
 
 log = logging.getLogger("mcp-proxmox")
-_lock = Lock()
+_lock = RLock()
 
 
 @dataclass(eq=False)
@@ -29,17 +29,20 @@ class PowerActionAudit:
     vm_id: int
     node: str
     task: str = ""
+    is_closed: bool = False
 
     def write(self, outcome: str, task: str = "") -> None:
         """Log an intermediate step of the action. Call `close` later to log the final outcome."""
         with _lock:
             self.task = task
-            _open_audits.add(self)
-            self._log(outcome)
+            if not self.is_closed:  # the action's thread can outlive `close_all` by a moment
+                _open_audits.add(self)
+                self._log(outcome)
 
     def close(self, outcome: str) -> None:
         """Log the final outcome."""
         with _lock:
+            self.is_closed = True
             _open_audits.discard(self)
             self._log(outcome)
 
@@ -57,12 +60,18 @@ class PowerActionAudit:
 _open_audits: set[PowerActionAudit] = set()
 
 
+def close_all() -> None:
+    """Log a final audit line for each unfinished power action."""
+    with _lock:
+        while _open_audits:
+            audit = _open_audits.pop()
+            audit.close(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)
+
+
 def close_all_and_exit() -> None:
-    """Log a final audit line for each unfinished power action, and exit the process."""
     # Hold the lock until the exit. Every action is logged before it is sent, so the lock also keeps
     # other threads from sending a new action.
     with _lock:
-        for audit in _open_audits:
-            audit._log(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)
+        close_all()
         logging.shutdown()  # waits until the lines are written
         os._exit(0)

@@ -15,11 +15,11 @@ BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"))
 RATE_PATTERN = re.compile(r"\d [KMGT]iB/s")  # matches the output of format_rate
 
 
-def join_truncated(names: Iterable[str], separator: str = ", ") -> str:
-    """Join the first ten names, and count the rest. Example: "a, b, ..., j and 3 more"."""
+def join_truncated(names: Iterable[str], separator: str = ", ", limit: int = MAX_NAMES) -> str:
+    """Join the first names, and count the rest. Example: "a, b, ..., j and 3 more"."""
     names = list(names)
-    rest = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return separator.join(names[:MAX_NAMES]) + rest
+    rest = f" and {len(names) - limit} more" if len(names) > limit else ""
+    return separator.join(names[:limit]) + rest
 
 
 def join_with_and(names: Sequence[str]) -> str:

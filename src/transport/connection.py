@@ -17,6 +17,7 @@ from urllib3.exceptions import ProtocolError
 from ..models import ProxmoxError
 from ..settings import Settings
 from ..tls import create_tls_context
+from .addresses import AddressBook, create_pool_class
 from .responses import check_sender, parse_error_message, read_body, redact
 from .tls_socket import DeadlineSocket
 
@@ -49,6 +50,7 @@ class Connection(HTTPAdapter):
         self.date = ""  # the Date header of the latest response
         self._last_used = 0.0  # when something was last sent or received
         self._idle_lock = Lock()
+        self._addresses = AddressBook()
         self._free_connections = Semaphore(INITIAL_CONNECTIONS)
         self._busy_count = count(1)  # counts the requests that find all connections busy
         self._secret = settings.token_secret
@@ -109,10 +111,12 @@ class Connection(HTTPAdapter):
                     for key in manager.pools.keys():  # noqa: SIM118 - the container is not iterable
                         manager.pools.pop(key).close()
                 self._free_connections = Semaphore(INITIAL_CONNECTIONS)
+                self._addresses.forget_old()
             self._last_used = time.time()
 
     def init_poolmanager(self, *args: Any, **options: Any) -> None:
         super().init_poolmanager(*args, **options, ssl_context=self._tls_context)
+        self.poolmanager.pool_classes_by_scheme = {"https": create_pool_class(self._addresses)}
 
     def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
         return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)

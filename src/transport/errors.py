@@ -166,6 +166,10 @@ class Obstacle(Enum):
     QUERY_LOST_TWICE = auto()  # and nothing shows that its command works again
 
 
+class OutOfTimeError(ProxmoxError):
+    """A request was not sent, because its call was past its deadline."""
+
+
 class WithheldError(ProxmoxError):
     """A request was not sent, because it could hang.
 

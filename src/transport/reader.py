@@ -16,7 +16,7 @@ from .cache import Request, is_answered
 from .deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
 from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
-from .errors import CallCancelledError, NotProxmoxError, is_timeout
+from .errors import CallCancelledError, NotProxmoxError, OutOfTimeError, is_timeout
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .pvestatd import Pvestatd
@@ -29,6 +29,8 @@ K = TypeVar("K")
 D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
+MAX_OVERRUN = 3.0  # seconds during which such requests are sent; a loop would add up its graces
+OUT_OF_TIME = "not requested, because this call had used up its time"
 OPTIONAL_NODE_STATUS = replace(NODE_STATUS, gap_label=NO_GAP, timeout=DETAIL_TIMEOUT)
 
 
@@ -46,6 +48,7 @@ class ClusterReader:
 
     All requests go to the same URL and share one deadline. Each path is requested only once. A
     storage list that has waited for a scan of LVM gets that time back, up to EXTENDED_LIST_TIMEOUT.
+    Late requests get a short grace, so that one hung node does not cost the facts about the others.
 
     `prefetch` starts requests in the background. Each `fetch` waits only for the response that it
     needs, so a hung request delays nothing else. The reader is thread-safe.
@@ -55,7 +58,7 @@ class ClusterReader:
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
-        timeouts: Each node's first request that Proxmox did not answer, even an optional one.
+        timeouts: Each node's first request that got no answer from Proxmox, even an optional one.
     """
 
     def __init__(self, api: Api, timeout: float = LIST_TIMEOUT) -> None:
@@ -70,6 +73,8 @@ class ClusterReader:
         self.timeouts: dict[str, ProxmoxError] = {}
         self._start = time.monotonic()
         self._deadline = self._start + timeout
+        self._overrun_start = 0.0  # set by the first request that needs a grace
+        self._derived: dict[object, Any] = {}
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
@@ -153,7 +158,7 @@ class ClusterReader:
         result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
-        if not (result.lost or isinstance(result, NotProxmoxError)):
+        if not (result.lost or isinstance(result, NotProxmoxError | OutOfTimeError)):
             self._record_gap(endpoint, result, node)
             return result
         request, _, _, timeout = self._start_request(endpoint)
@@ -187,6 +192,19 @@ class ClusterReader:
         if self._discard_if_cancelled_by_other(endpoint, pending):
             return self.peek(endpoint, timeout=timeout)
         return cast(T, response.result()) if is_answered(response) else None
+
+    def derive(self, build: Callable[["ClusterReader"], T]) -> T:
+        """Return what `build` makes of the responses. All parts of a call get its first result."""
+        if build not in self._derived:
+            self._derived.setdefault(build, build(self))
+        return cast(T, self._derived[build])
+
+    def restart_timeouts(self) -> None:
+        """Give the requests back the time that they have waited, within the call's deadline."""
+        with self._lock:
+            now = time.monotonic()
+            for key, (request, _, _, timeout) in self._requests.items():
+                self._requests[key] = self._start_timeout(request, now, timeout)
 
     def has_requested(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         return endpoint.for_node(node).key in self._requests
@@ -292,11 +310,18 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
-                request = self.api.start_get(endpoint, thread_pool, self.pvestatd)
-                deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT))
-                deadline = min(deadline, self.api.deadline)
-                self._requests[endpoint.key] = PendingRequest(request, now, deadline, timeout)
+                if self.is_out_of_time and not self._overrun_start:
+                    self._overrun_start = max(now, self._deadline)
+                if not self._overrun_start or now < self._overrun_start + MAX_OVERRUN:
+                    request = self.api.start_get(endpoint, thread_pool, self.pvestatd)
+                else:
+                    request = self.api.cache.get_or_send_request(endpoint, self.api.url, _give_up)
+                self._requests[endpoint.key] = self._start_timeout(request, now, timeout)
             return self._requests[endpoint.key]
+
+    def _start_timeout(self, request: Request, now: float, timeout: float) -> PendingRequest:
+        deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT), self.api.deadline)
+        return PendingRequest(request, now, deadline, timeout)
 
     def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
         pending = self._start_request(endpoint)
@@ -309,6 +334,8 @@ class ClusterReader:
             if pending.start < sent < deadline:
                 latest = min(self._start + EXTENDED_LIST_TIMEOUT, self.api.deadline)
                 deadline = max(deadline, min(deadline + sent - pending.start, latest))
+                if deadline > self._deadline:  # the requests that follow the list need a grace too
+                    self._overrun_start = max(self._overrun_start, deadline)
         result: T | ProxmoxError = wait_for_result(response, deadline - time.monotonic())
         is_unsent = isinstance(result, CallCancelledError)
         if is_unsent and self._discard_if_cancelled_by_other(endpoint, pending):
@@ -327,6 +354,13 @@ class ClusterReader:
             if self._requests.get(endpoint.key) is pending:
                 del self._requests[endpoint.key]
         return True
+
+
+def _give_up() -> Future[Any]:
+    """Fail a request without sending it. That is no timeout, which would point to a hung node."""
+    response: Future[Any] = Future()
+    response.set_exception(OutOfTimeError(OUT_OF_TIME))
+    return response
 
 
 def send_by_deadline(api: Api, send: Callable[[], T]) -> T:

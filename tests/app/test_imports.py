@@ -12,7 +12,8 @@ import pytest
 
 from src.server import mcp
 from src.version import RELEASE
-from tests.support.process import ROOT, Server
+from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
+from tests.support.process import ROOT, Server, wait_for
 
 SERVER_FILE = str(ROOT / "src/server.py")
 # Like the SDK's commands, this loads the file under another name and outside sys.modules.
@@ -55,6 +56,15 @@ def test_a_server_that_the_sdk_loads_has_an_audit_log(configured, sample_cluster
         server.call_tool("stop_machine", vm_id=100, node="pve1")
         log = server.close()
     assert re.match(r'\S+ INFO audit action=shutdown machine=100 .* outcome="VM 100', log[-1])
+
+
+def test_the_end_of_input_completes_the_audit_log_of_such_a_server(configured, sample_cluster):
+    sample_cluster.delay["/nodes/pve1/qemu/100/status/shutdown"] = HANG_TIMEOUT
+    with Server([sys.executable, "-c", LOAD_AND_RUN]) as server:
+        server.send_tool_call("stop_machine", vm_id=100, node="pve1")
+        wait_for(lambda: sample_cluster.posts)
+        log = server.close()
+    assert 'machine=100 node="pve1" task=none outcome="unknown: the request was sent' in log[-1]
 
 
 def test_a_full_log_pipe_blocks_neither_a_call_nor_the_exit(configured, sample_cluster):

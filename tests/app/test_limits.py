@@ -170,6 +170,17 @@ def test_an_added_tool_can_have_plain_types():
     assert asyncio.run(run()).structured_content == {"result": 3.5}
 
 
+def test_an_added_tool_can_take_any_text():
+    mcp = StrictServer("test", log_level=None)
+
+    @mcp.tool()
+    def echo(name: str) -> str:
+        return name
+
+    result = asyncio.run(mcp.call_tool("echo", {"name": "hello, world"}))
+    assert result.structured_content == {"result": "hello, world"}
+
+
 def test_a_list_that_has_returned_does_not_cancel_its_background_requests(proxmox):
     """Sleeping disks can take longer than a list waits, and the next call uses the response."""
     proxmox.add_node("pve1")

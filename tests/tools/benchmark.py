@@ -22,7 +22,12 @@ from pathlib import Path
 import psutil
 
 from tests.support.process import ROOT, Server
-from tests.tools.large_cluster import BACKUP_STATES, KEEP_ALIVE_TIMEOUT, serve_in_subprocess
+from tests.tools.large_cluster import (
+    BACKUP_STATES,
+    HA_STATES,
+    KEEP_ALIVE_TIMEOUT,
+    serve_in_subprocess,
+)
 from tests.tools.soak import run_soak
 
 LATENCY = 0.02
@@ -217,6 +222,12 @@ def measure_growth(checkouts: list[Path]) -> None:
         for size in (400, 4_000)
         for state in BACKUP_STATES
     ]
+    cases += [
+        (f"overview, {size:,} HA machines, {state}", (16, size), {"ha": state})
+        for size in (200, 2_000)
+        for state in HA_STATES
+    ]
+    cases += [(f"overview, {n} backup jobs at once", (16, 400), {"jobs": n}) for n in (10, 100)]
     cases += [(f"list_storage, {n} storages", (1, 25), {"storages": n}) for n in (10, 100)]
     for label, size, options in cases:
         tool = "list_storage" if "storages" in options else "list_infrastructure"

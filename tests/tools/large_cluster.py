@@ -41,6 +41,7 @@ TASK_TYPES = (
 )
 NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
 BACKUP_STATES = ("all machines", "listed IDs", "stop mode", "failed")
+HA_STATES = ("no rules", "one rule per node")
 NOW = int(time.time())
 LAST_BACKUP = NOW - TASK_INTERVAL  # the newest task of each node
 NORMAL_USAGE = {"cpu": 0.2, "maxcpu": 4, "mem": 3 << 30, "maxmem": 4 << 30, "disk": 9 << 30}
@@ -102,6 +103,27 @@ def build_backup_responses(backups: str, machines: int) -> dict[str, Any]:
     return {"/cluster/backup": [job | {"mode": "stop" if backups == "stop mode" else "snapshot"}]}
 
 
+def build_job_responses(count: int, machines: int) -> dict[str, Any]:
+    """Return the responses, by path, for jobs that start together and share the machines."""
+    job = {"enabled": 1, "schedule": "00:00", "storage": "nas", "next-run": LAST_BACKUP + DAY}
+    jobs = [
+        job | {"id": f"job{n}", "vmid": ",".join(map(str, range(100 + n, 100 + machines, count)))}
+        for n in range(count)
+    ]
+    runs = [{"timestamp": LAST_BACKUP // 60 * 60 + days * DAY} for days in range(-20, 3)]
+    return {"/cluster/backup": jobs, "/cluster/jobs/schedule-analyze": runs}
+
+
+def build_ha_responses(vm_ids_by_node: dict[str, tuple[int, ...]]) -> dict[str, Any]:
+    """Return the responses, by path, for one HA rule per node."""
+    rules = [
+        {"type": "node-affinity", "rule": node, "nodes": node}
+        | {"resources": ",".join(f"vm:{vm_id}" for vm_id in vm_ids)}
+        for node, vm_ids in vm_ids_by_node.items()
+    ]
+    return {"/cluster/ha/rules": rules}
+
+
 def build_storage_responses(count: int) -> dict[str, Any]:
     """Return the responses, by path, for growing storages on one ZFS pool of pve01."""
     free = 900 << 30
@@ -141,6 +163,8 @@ def build_cluster(
     forgotten: int = 0,
     backups: str = "",
     storages: int = 0,
+    jobs: int = 0,
+    ha: str = "",
 ) -> Cluster:
     """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
@@ -148,6 +172,8 @@ def build_cluster(
     `forgotten` is the number of stopped machines that have no task.
     `backups` adds a backup job in one of the BACKUP_STATES.
     `storages` is the number of growing storages on the first node.
+    `jobs` is the number of backup jobs that start together.
+    `ha` lets HA manage all machines, in one of the HA_STATES.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -176,6 +202,11 @@ def build_cluster(
 
     responses = build_backup_responses(backups, machines) if backups else {}
     responses |= build_storage_responses(storages) if storages else {}
+    responses |= build_job_responses(jobs, machines) if jobs else {}
+    responses |= build_ha_responses(vm_ids_by_node) if ha == "one rule per node" else {}
+    if ha:
+        for guest in (*pve.vms, *pve.cts):
+            guest.ha_state = "started" if guest.status == "running" else "stopped"
 
     async def respond(request: web.Request, *options: Any) -> web.Response:
         """Respond without the corrections of `Cluster`, which would slow the benchmark down."""

@@ -14,7 +14,6 @@ from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
-from urllib3.util.connection import create_connection
 
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
@@ -169,7 +168,7 @@ def test_each_connection_error_says_how_to_fix_it(
         errors[title] = capture_request_error(connect(), path)
     for title, error in CONNECT_ERRORS.items():
         with monkeypatch.context() as patch:
-            patch.setattr("urllib3.util.connection.create_connection", Mock(side_effect=error))
+            patch.setattr("socket.getaddrinfo", Mock(side_effect=error))
             errors[title] = capture_request_error(connect("https://pve.lan"))
     errors["a closed port"] = capture_request_error(connect(refusing_url))
     for title, handler in HANDLERS_THAT_DISCONNECT.items():
@@ -334,13 +333,14 @@ def test_a_get_is_repeated_if_proxmox_closed_an_idle_connection(
 def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypatch: Patch) -> None:
     """If a host name's first IP address is unreachable, each new connection takes five seconds."""
     clock, connections = Clock(0), []
+    connect_socket = socket.socket.connect
 
-    def create_slowly(*args: Any, **options: Any) -> socket.socket:
+    def connect_slowly(*args: Any) -> None:
         connections.append(args)
         clock.sleep(5)
-        return create_connection(*args, **options)
+        connect_socket(*args)
 
-    monkeypatch.setattr("urllib3.util.connection.create_connection", create_slowly)
+    monkeypatch.setattr(socket.socket, "connect", connect_slowly)
     monkeypatch.setattr("src.transport.connection.time", clock)
     client = connect()
     assert client.get_version() == client.get_version()

@@ -6,7 +6,10 @@ import pytest
 
 from src.client import ProxmoxClient
 from src.settings import Settings
+from src.transport.deadlines import LIST_TIMEOUT
 from src.transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from src.transport.errors import is_timeout
+from src.transport.failover import open_reader
 from src.transport.reader import ClusterReader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch
@@ -57,3 +60,33 @@ def test_a_call_after_failover_does_not_wait_for_a_request_to_the_previous_url(m
     ClusterReader(api).prefetch(cached_nodes)
     delay_response("/nodes", 0)({"before": replay.before})
     assert ClusterReader(api.with_url(api.settings.urls[1])).fetch_error(cached_nodes) is None
+
+
+def test_a_loop_of_requests_cannot_extend_the_deadline(monkeypatch):
+    api, replay = start_replay(monkeypatch, delay_response("/nodes", 0.2))
+    reader = ClusterReader(api)
+    errors = [reader.fetch_error(Endpoint(f"nodes?start={number}")) for number in range(200)]
+    assert replay.clock.now <= 14
+    assert errors[0] is None
+    assert not any(map(is_timeout, errors))  # which would point to a hung node
+    assert [gap.reason for gap in reader.gaps] == [
+        "not requested, because this call had used up its time"
+    ]
+
+
+def test_a_call_that_is_out_of_time_still_uses_the_cache(monkeypatch):
+    api, replay = start_replay(monkeypatch)
+    cached = Endpoint("nodes", cache_ttl=60)
+    ClusterReader(api).fetch(cached)
+    reader = ClusterReader(api, timeout=0)
+    assert reader.fetch_error(Endpoint("cluster/status")) is None
+    replay.clock.sleep(5)
+    assert reader.fetch_error(Endpoint("cluster/resources"))
+    assert reader.fetch_error(cached) is None
+
+
+def test_a_slow_first_connection_does_not_use_up_the_short_timeouts(monkeypatch):
+    slow = delay_response("/nodes", 5), delay_response("/cluster/tasks", 5.1)
+    api, _ = start_replay(monkeypatch, *slow)
+    tasks = Endpoint("cluster/tasks", timeout=DETAIL_TIMEOUT)
+    assert open_reader(api, LIST_TIMEOUT, [tasks]).fetch_error(tasks) is None

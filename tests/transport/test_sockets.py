@@ -1,11 +1,15 @@
 """Test that the client opens few sockets and leaks none, over real connections."""
 
 import asyncio
+import socket
+from unittest.mock import Mock
 
 import psutil
+import pytest
 from aiohttp import web
 
 from src.client import ProxmoxClient
+from src.models import ProxmoxError
 from src.settings import Settings
 from src.transport.connection import INITIAL_CONNECTIONS
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
@@ -18,7 +22,7 @@ MAX_WAIT = "src.transport.connection.MAX_WAIT_FOR_CONNECTION"
 
 def count_sockets_to(port):
     sockets = psutil.Process().net_connections("tcp")
-    return sum(1 for socket in sockets if socket.raddr and socket.raddr.port == port)
+    return sum(1 for item in sockets if item.raddr and item.raddr.port == port)
 
 
 def test_idle_connections_are_closed_although_errors_are_cached(cluster, configured, monkeypatch):
@@ -77,3 +81,34 @@ def test_requests_to_a_hung_node_do_not_block_other_requests(cluster, configured
     assert not any(request.done() for request in hung)
     cluster.held.clear()
     assert [request.result() for request in hung] == [[]] * len(hung)
+
+
+def test_all_connections_of_a_call_share_one_lookup(sample_cluster, configured, monkeypatch):
+    look_up = Mock(wraps=socket.getaddrinfo)
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    client = ProxmoxClient(Settings.parse(configured))
+    client.get_overview()
+    assert count_sockets_to(sample_cluster.pve.port) > look_up.call_count == 1
+
+
+def test_a_name_is_looked_up_again_after_a_failure_or_a_pause(cluster, configured, monkeypatch):
+    clock = Clock(0)
+    for module in ("connection", "addresses"):
+        monkeypatch.setattr(f"src.transport.{module}.time", clock)
+    found = socket.getaddrinfo("127.0.0.1", cluster.pve.port, type=socket.SOCK_STREAM)
+    look_up = Mock(side_effect=[socket.gaierror(), found, found])
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    api = ProxmoxClient(Settings.parse(configured)).api
+    with pytest.raises(ProxmoxError, match="does not resolve"):
+        api.get("version")
+    for pause, count in ((0, 2), (IDLE_TIMEOUT, 2), (60, 3)):
+        clock.sleep(pause)
+        api.get("version")
+        assert look_up.call_count == count
+
+
+def test_the_next_address_of_a_name_is_tried(cluster, configured, refusing_url, monkeypatch):
+    ports = (int(refusing_url.rpartition(":")[2]), cluster.pve.port)
+    found = [socket.getaddrinfo("127.0.0.1", port, type=socket.SOCK_STREAM)[0] for port in ports]
+    monkeypatch.setattr(socket, "getaddrinfo", Mock(return_value=found))
+    assert ProxmoxClient(Settings.parse(configured)).api.get("version")

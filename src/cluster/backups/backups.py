@@ -169,6 +169,7 @@ def parse_selection(log: BackupLog) -> tuple[object, ...]:
     return *ids, logged["pool"], parse_bool(logged["all"])  # "Run now" adds --all 0
 
 
+@lru_cache(maxsize=256)  # each log is compared with each machine
 def _parse_command(command: str) -> BackupJobRow:
     """Parse which machines a vzdump command line selects."""
     options = dict(re.findall(r"(?<!\S)--([\w-]+) (\S+)", command))

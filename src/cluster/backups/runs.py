@@ -11,7 +11,8 @@ Known limits:
 - A job has no count if another starts at the same time, or if a disabled job has its schedule.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
+from itertools import chain
 from typing import NamedTuple
 
 from ...text.times import DAY, MINUTE, WEEK, TimeFormatter
@@ -59,7 +60,7 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     if not any(task.failed for task in tasks):
         return {}
     due_times_by_job = _fetch_due_times_by_job(reader, jobs, tasks)
-    job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
+    job_counts = Counter(chain.from_iterable(due_times_by_job.values()))
     runs_by_job = {}
     for job in jobs:
         due_times = due_times_by_job[job["id"]]
@@ -89,28 +90,28 @@ def find_blocking_backup(history: TaskHistory, node: str, time: float) -> Task |
 @once_per_call
 def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
     """Return the backup tasks, of any age, that started when other jobs were due but `job` not."""
-    due_times_by_job = _fetch_scheduled_tasks(history, 0)
-    job_counts = Counter(task for due_times in due_times_by_job.values() for task in due_times)
-    runs: set[Task] = set()
-    for job_id, due_times in due_times_by_job.items():
-        if job_id == job.row["id"]:
-            continue
-        # If a node has more tasks than jobs at one time, any of them may be a late run of `job`.
-        task_counts = Counter((task.node, due) for task, due in due_times.items())
-        runs.update(
-            task
-            for task, due in due_times.items()
-            if task_counts[task.node, due] <= job_counts[task]
-        )
-    return {task for task in runs if job.due_times.isdisjoint(_list_possible_due_times(task))}
+    return {
+        task
+        for task, job_ids in _fetch_job_ids_by_task(history, 0).items()
+        if job_ids != [job.row["id"]] and job.due_times.isdisjoint(_list_possible_due_times(task))
+    }
 
 
 @once_per_call
-def _fetch_scheduled_tasks(history: TaskHistory, since: float) -> dict[str, DueTimes]:
-    """Return the tasks since a time that may belong to each job, by job ID."""
+def _fetch_job_ids_by_task(history: TaskHistory, since: float) -> dict[Task, list[str]]:
+    """Return the jobs that each task since a time may belong to, if it must be one of theirs."""
     reader = history.reader
     tasks = _list_finished_tasks(history, since)
-    return _fetch_due_times_by_job(reader, fetch_enabled_jobs(reader), tasks)
+    due_times_by_job = _fetch_due_times_by_job(reader, fetch_enabled_jobs(reader), tasks)
+    job_counts = Counter(chain.from_iterable(due_times_by_job.values()))
+    job_ids = defaultdict(list)
+    for job_id, due_times in due_times_by_job.items():
+        # If a node has more tasks than jobs at one time, any of them may be another job's late run.
+        task_counts = Counter((task.node, due) for task, due in due_times.items())
+        for task, due in due_times.items():
+            if task_counts[task.node, due] <= job_counts[task]:
+                job_ids[task].append(job_id)
+    return job_ids
 
 
 def _list_finished_tasks(history: TaskHistory, since: float) -> list[Task]:
@@ -126,12 +127,18 @@ def _fetch_due_times_by_job(
     reader: ClusterReader, enabled_jobs: list[BackupJobRow], tasks: list[Task]
 ) -> dict[str, DueTimes]:
     # Proxmox lists no runs of a disabled job, which may have run at the same times until recently.
-    slots_by_schedule = {job.get("schedule"): _fetch_slots(reader, job) for job in enabled_jobs}
-    times = reader.fetch_time_formatter()
+    jobs_by_schedule = {job.get("schedule"): job for job in enabled_jobs}
+    candidates = _index_by_slot(tasks, reader.fetch_time_formatter())
+    due_times_by_schedule = {
+        schedule: _find_due_times(_fetch_slots(reader, job), candidates)
+        for schedule, job in jobs_by_schedule.items()
+    }
+    failed = (task for task in tasks if task.failed)
+    storages = {task.upid: parse_storage_name([str(task.status)]) for task in failed}
     return {
-        job["id"]: _find_due_times(job, slots_by_schedule[job.get("schedule")], tasks, times)
+        job["id"]: _select_tasks_of_job(job, due_times_by_schedule[job.get("schedule")], storages)
         for job in reader.fetch_list(BACKUP_JOBS)
-        if job.get("schedule") in slots_by_schedule
+        if job.get("schedule") in due_times_by_schedule
     }
 
 
@@ -155,20 +162,19 @@ def _count_runs(history: TaskHistory, job: BackupJobRow, due_times: DueTimes) ->
     return FailedRuns(len(failed_times), total, max(failed_times))
 
 
-def _find_due_times(
-    job: BackupJobRow, slots: set[Slot], tasks: list[Task], times: TimeFormatter
+def _select_tasks_of_job(
+    job: BackupJobRow, due_times: DueTimes, storages: dict[str, str]
 ) -> DueTimes:
-    """Return the tasks that may belong to a job.
+    """Return the tasks that may belong to a job. `storages` are those in their errors, by UPID.
 
     A task's ID is no evidence: if a node has only one of a job's guests, the task has its ID.
     """
-    target = get_job_target(job)
+    node, target = job.get("node"), get_job_target(job)
     return {
         task: due
-        for task in tasks
-        if job.get("node") in (None, "", task.node)
-        if target == DEFAULT_TARGET or parse_storage_name([str(task.status)]) in ("", target)
-        if (due := _find_due_time(task, slots, times))
+        for task, due in due_times.items()
+        if not node or node == task.node
+        if target == DEFAULT_TARGET or storages.get(task.upid, "") in ("", target)
     }
 
 
@@ -192,9 +198,21 @@ def _fetch_slots(reader: ClusterReader, job: BackupJobRow) -> set[Slot]:
     return slots
 
 
-def _find_due_time(task: Task, slots: set[Slot], times: TimeFormatter) -> int | None:
-    candidates = _list_possible_due_times(task)
-    return next((time for time in candidates if _get_slot(time, times) in slots), None)
+def _index_by_slot(tasks: list[Task], times: TimeFormatter) -> dict[Slot, DueTimes]:
+    """Return the tasks that a run at each time of the week may have started."""
+    candidates: dict[Slot, DueTimes] = defaultdict(dict)
+    for task in tasks:
+        for time in _list_possible_due_times(task):
+            candidates[_get_slot(time, times)][task] = time
+    return candidates
+
+
+def _find_due_times(slots: set[Slot], candidates: dict[Slot, DueTimes]) -> DueTimes:
+    due_times: DueTimes = {}
+    for slot in slots & candidates.keys():
+        for task, time in candidates[slot].items():
+            due_times[task] = max(time, due_times.get(task, 0))
+    return due_times
 
 
 def _list_possible_due_times(task: Task) -> range:

@@ -1,9 +1,14 @@
 """HA's affinity rules, and the nodes to which they let HA move a machine."""
 
 import re
-from typing import TypedDict
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import NamedTuple, TypedDict
 
 from ...models import Machine
+from ...text.formatting import group_by
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.errors import is_unsupported
 from ...transport.reader import ClusterReader
@@ -57,44 +62,58 @@ HA_STATES_OCCUPYING_NODE = (
 )
 
 
+class RuleIndex(NamedTuple):
+    """The active rules. `positions` has the indexes of each machine's rules, by vm_id."""
+
+    rules: list[HaRule]
+    positions: dict[int, list[int]]
+    is_complete: bool
+
+
 def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRule]:
     """Return the active HA rules that apply to any of the machines.
 
     The HA groups of Proxmox VE 8 are converted to node affinity rules.
     """
-    has_groups = _probe_has_groups(reader)
-    rules = _fetch_ha_groups_as_rules(reader) if has_groups else reader.fetch_list(HA_RULES)
-    return [
-        rule
-        for rule in rules
-        if not (parse_bool(rule.get("disable")) or rule.get("errors"))
-        and any(_is_in_rule(machine, rule) for machine in machines)
-    ]
+    index = reader.derive(_fetch_rule_index)
+    positions = {n for machine in machines for n in index.positions.get(machine.vm_id, ())}
+    return [index.rules[position] for position in sorted(positions)]
 
 
 def probe_ha_rules_known(reader: ClusterReader) -> bool:
     """Whether `fetch_ha_rules` has all rules. After a failed request, it returns none."""
-    endpoints = (HA_GROUPS, HA_RESOURCES) if _probe_has_groups(reader) else (HA_RULES,)
-    reader.prefetch(*endpoints)
-    return not any(map(reader.fetch_error, endpoints))
+    return reader.derive(_fetch_rule_index).is_complete
 
 
-def _probe_has_groups(reader: ClusterReader) -> bool:
-    """Whether this version lacks the endpoint for rules. Any other failure is recorded as a gap."""
+def _fetch_rule_index(reader: ClusterReader) -> RuleIndex:
+    rules = _fetch_rules(reader)
+    active = [r for r in rules or [] if not (parse_bool(r.get("disable")) or r.get("errors"))]
+    positions = defaultdict(list)
+    for position, rule in enumerate(active):
+        for vm_id in _parse_vm_ids(rule):
+            positions[vm_id].append(position)
+    return RuleIndex(active, positions, is_complete=rules is not None)
+
+
+def _fetch_rules(reader: ClusterReader) -> list[HaRule] | None:
+    """Return all rules, or None after a failed request, which is recorded as a gap."""
     error = reader.fetch_error(HA_RULES)
-    if error and not is_unsupported(error):
-        reader.gaps.add("HA rules", error)
-    return error is not None and is_unsupported(error)
+    if not error:
+        return reader.fetch_list(HA_RULES)
+    if is_unsupported(error):
+        return _fetch_ha_groups_as_rules(reader)
+    reader.gaps.add("HA rules", error)
+    return None
 
 
-def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:
+def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule] | None:
     reader.prefetch(HA_GROUPS, HA_RESOURCES)
-    resources = reader.fetch_list(HA_RESOURCES)
+    if reader.fetch_error(HA_GROUPS) or reader.fetch_error(HA_RESOURCES):
+        return None
+    members = group_by(reader.fetch_list(HA_RESOURCES), lambda row: row.get("group"))
     return [
         HaRule(
-            resources=",".join(
-                row["sid"] for row in resources if row.get("group") == group["group"]
-            ),
+            resources=",".join(row["sid"] for row in members.get(group["group"], [])),
             nodes=group["nodes"],
             strict=group.get("restricted", 0),
         )
@@ -102,8 +121,15 @@ def _fetch_ha_groups_as_rules(reader: ClusterReader) -> list[HaRule]:
     ]
 
 
-def _is_in_rule(machine: Machine, rule: HaRule) -> bool:
-    return str(machine.vm_id) in re.findall(r"\d+", str(rule.get("resources")))
+def _parse_vm_ids(rule: HaRule) -> Iterator[int]:
+    return map(int, re.findall(r"\d+", str(rule.get("resources"))))
+
+
+def _list_members(rule: HaRule, all_machines: list[Machine]) -> Iterator[Machine]:
+    """Yield a rule's machines. `all_machines` is sorted by vm_id, as from `fetch_machines`."""
+    for vm_id in _parse_vm_ids(rule):
+        position = bisect_left(all_machines, vm_id, key=attrgetter("vm_id"))
+        yield from (m for m in all_machines[position : position + 1] if m.vm_id == vm_id)
 
 
 def parse_node_priorities(rule: HaRule) -> dict[str, int]:
@@ -124,13 +150,13 @@ def fetch_ha_targets(
     group = [machine]
     for rule in fetch_ha_rules(reader, [machine]):
         if rule.get("type") == "resource-affinity" and rule.get("affinity") != "negative":
-            group += (other for other in all_machines if _is_in_rule(other, rule))
+            group += _list_members(rule, all_machines)
     occupied: set[str] = set()
     for rule in fetch_ha_rules(reader, group):
         if rule.get("type") != "resource-affinity":
             nodes = _select_preferred_nodes(rule, nodes)
         elif rule.get("affinity") == "negative":
-            occupied |= {m.node for m in all_machines if _occupies_node(m) and _is_in_rule(m, rule)}
+            occupied |= {m.node for m in _list_members(rule, all_machines) if _occupies_node(m)}
     return nodes - occupied
 
 

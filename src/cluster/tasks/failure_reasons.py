@@ -1,7 +1,7 @@
 """Extracts the reason for a failure from an exit status or a task log."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import dropwhile, takewhile
 
 from ...text.sanitize import CAUSE_PHRASE, sanitize, shorten
@@ -10,6 +10,7 @@ from ...transport.reader import ClusterReader
 from .log_details import has_private_option
 from .task import MAX_LINE_CHARS, MAX_STATUS_CHARS, is_success, parse_log_lines
 
+MAX_LOGS = 10  # for one kind of failure; hundreds of jobs can fail for the same reason
 # Messages that report a failure without its cause. The cause is earlier in the log.
 GENERIC_ERROR = re.compile(
     r"exit code|exit status|exited with code|failed with status|previous errors|exiting now"
@@ -80,9 +81,22 @@ def fetch_failure_reason(reader: ClusterReader, path: str, status: object) -> st
 
     The log at {path}/log is fetched only if the exit status does not give the reason.
     """
-    exit_status = shorten(str(status), MAX_LINE_CHARS)
-    log = _fetch_log(reader, path) if is_status_vague(exit_status) else []
-    return parse_failure_reason(exit_status, log)
+    return fetch_failure_reasons(reader, {path: status})[path]
+
+
+def fetch_failure_reasons(reader: ClusterReader, statuses: Mapping[str, object]) -> dict[str, str]:
+    """Like `fetch_failure_reason` for each path, but read only the first logs, concurrently."""
+    statuses_by_path = {path: shorten(str(s), MAX_LINE_CHARS) for path, s in statuses.items()}
+    vague = [path for path, status in statuses_by_path.items() if is_status_vague(status)]
+    endpoints = {path: _build_log_endpoint(path) for path in vague[:MAX_LOGS]}
+    if len(vague) > MAX_LOGS:
+        reader.gaps.add("task logs", f"only {MAX_LOGS} of {len(vague)} failures' logs were read")
+    reader.prefetch(*endpoints.values())
+    logs = {path: reader.fetch_list(endpoint) for path, endpoint in endpoints.items()}
+    return {
+        path: parse_failure_reason(status, logs.get(path, []))
+        for path, status in statuses_by_path.items()
+    }
 
 
 def is_status_vague(status: str) -> bool:
@@ -93,12 +107,11 @@ def is_status_vague(status: str) -> bool:
 
 def fetch_log_tail(reader: ClusterReader, path: str) -> str:
     """Return the last few lines that a task has logged, or "" if there are none."""
-    return _join_lines(_parse_last_messages(_fetch_log(reader, path)))
+    return _join_lines(_parse_last_messages(reader.fetch_list(_build_log_endpoint(path))))
 
 
-def _fetch_log(reader: ClusterReader, path: str) -> list[str]:
-    endpoint = Endpoint(f"{path}/log?limit=0", "task logs", timeout=5.0, parse=parse_log_lines)
-    return reader.fetch_list(endpoint)
+def _build_log_endpoint(path: str) -> Endpoint[list[str]]:
+    return Endpoint(f"{path}/log?limit=0", "task logs", timeout=5.0, parse=parse_log_lines)
 
 
 def parse_failure_reason(status: str, log: list[str]) -> str:

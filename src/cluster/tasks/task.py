@@ -11,7 +11,7 @@ from ...transport.values import Number, parse_int, parse_rows
 from .task_types import MACHINE_SUBJECT, OPERATION_BY_TYPE, Operation, TaskType, look_up_task_type
 
 MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with advice
-MAX_LINE_CHARS = 32_000  # the command line of a backup can list thousands of IDs
+MAX_LINE_CHARS = 32_000  # limits the time that the patterns take
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
 ALREADY_RUNNING = "already running"
@@ -144,7 +144,7 @@ def is_success(status: str) -> bool:
 
 
 def parse_task(row: TaskRow) -> Task:
-    """Parse a row of a task list. The exit status is free text, so it is sanitised."""
+    """Parse a row of a task list. The exit status and the user are sanitised."""
     user = str(row.get("user") or "")
     if row.get("tokenid") and "!" not in user:  # a running task's user includes the token
         user += f"!{row['tokenid']}"
@@ -156,8 +156,11 @@ def parse_task(row: TaskRow) -> Task:
         parse_int(row.get("endtime")) or 0,
         str(row.get("node") or ""),
         str(row.get("id") or ""),
-        user,
+        _parse_user(user),
     )
+
+
+_parse_user = lru_cache(maxsize=256)(sanitize)  # a cluster has few users
 
 
 @lru_cache(maxsize=256)  # nearly all tasks have the same few

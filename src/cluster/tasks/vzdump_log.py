@@ -2,13 +2,14 @@
 
 import math
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...text.times import MINUTE
-from ...transport.values import parse_text
+from ...transport.values import parse_rows, parse_text
 from .backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, get_storage_name, parse_directory
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
@@ -163,7 +164,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     lines = parse_log_lines(data)
     results, section, start_time = _parse_finished_sections(task, lines)
     task = _end_stale_task(task, lines, results)
-    command = _find_first(COMMAND_LINE, lines)
+    # The options follow the IDs, which can be thousands, so this line must not be cut.
+    command = _find_first(COMMAND_LINE, (str(row.get("t")) for row in parse_rows(data)))
     targets = _parse_targets(command, lines, has_results=bool(results))
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
     vm_id, status = _parse_section_status(section)
@@ -257,7 +259,7 @@ def parse_storage_name(lines: list[str]) -> str:
     return _find_first(STORAGE_ERROR, lines)
 
 
-def _find_first(pattern: re.Pattern[str], lines: list[str]) -> str:
+def _find_first(pattern: re.Pattern[str], lines: Iterable[str]) -> str:
     """Return what the pattern captures in the first matching line, or "" if no line matches."""
     return next((match[1] for line in lines if (match := pattern.search(line))), "")
 

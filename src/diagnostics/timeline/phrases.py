@@ -14,7 +14,7 @@ from ...text.formatting import (
     pluralize,
 )
 from ...text.names import join_or_count
-from ...text.sanitize import quote, sanitize
+from ...text.sanitize import quote
 from ...text.times import DAY, HOUR, MINUTE
 from .entry import Entry
 from .merging import EntryGroup, find_regular_interval
@@ -51,7 +51,7 @@ class NameFormatter:
         if not entry.user:
             return "An unknown user"
         is_own_token = entry.user == self._token_id
-        return f"{sanitize(entry.user, 80)}{' (this server)' if is_own_token else ''}"
+        return f"{entry.user}{' (this server)' if is_own_token else ''}"
 
     def format_machines(self, entries: list[Entry]) -> str:
         """List the machines of timeline entries by name.

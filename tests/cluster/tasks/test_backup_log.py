@@ -43,3 +43,16 @@ def test_a_very_long_exit_status_keeps_its_reason():
         {"status": f"start failed: command '/usr/bin/kvm{options}' failed: got timeout"}
     )
     assert task.status == "start failed: command '/usr/bin/kvm ...' failed: got timeout"
+
+
+def test_the_options_of_a_command_with_thousands_of_ids_are_read():
+    ids = " ".join(map(str, range(100_000, 105_000)))
+    line = f"INFO: starting new backup job: vzdump {ids} --storage nas --quiet 1"
+    log = parse_backup_log(parse_task({"user": "root@pam"}), [{"t": line}])
+    assert len(line) > MAX_LINE_CHARS
+    assert (log.storage, log.is_scheduled) == ("nas", True)
+
+
+def test_a_tasks_user_has_no_control_characters():
+    task = parse_task({"user": "eve\x1b[2J\x07@pve", "tokenid": "job"})
+    assert task.user == "eve @pve!job"

@@ -25,4 +25,5 @@ REPLACEMENTS_BY_MODULE = {
     "src.transport.api": {"wait": wait_patiently},  # each wait for a response ends up here
     "src.transport.cache": {"time": STOPPED_CLOCK},  # so that no response expires between calls
     "src.transport.failover": {"HEAD_START": HANG_TIMEOUT},
+    "src.transport.reader": {"MAX_OVERRUN": HANG_TIMEOUT},
 }

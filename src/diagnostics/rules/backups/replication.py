@@ -12,8 +12,15 @@ from ....cluster.backups.replication import (
 )
 from ....cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
 from ....cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
-from ....cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
-from ....text.formatting import format_duration, group_by, inflect, join_present, join_truncated
+from ....cluster.tasks.failure_reasons import fetch_failure_reasons, normalize_error
+from ....text.formatting import (
+    MAX_NAMES,
+    format_duration,
+    group_by,
+    inflect,
+    join_present,
+    join_truncated,
+)
 from ....text.names import format_names_or_ids
 from ....text.sanitize import quote, sanitize
 from ....text.times import DAY, HOUR
@@ -23,6 +30,7 @@ from ...explanations.replication import explain_last_sync
 from ..base import Finding, Rule, RuleContext, Severity, Topic
 
 MAX_SYNC_DELAY = HOUR  # a job that has been due for longer is not reported as healthy
+MAX_LISTED_IDS = 250  # more would not fit into a finding
 NEXT_STEPS = {
     JobState.FAILING: "See the node's Replication page.",
     # A node runs one sync at a time, so a sync that hangs holds up its other jobs too.
@@ -37,29 +45,29 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     """Report the stale replicas, grouped by cause. Nodes without a job are not queried."""
     reader = context.reader
     machines = context.fetch_machines()
+    replicas = fetch_stale_replicas(reader, machines, context.fetch_all_machines())
+    failing = (replica for replica in replicas if replica.state is JobState.FAILING)
+    errors = fetch_failure_reasons(reader, {_build_path(r): r.job["error"] for r in failing})
 
-    def fetch_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
-        error = normalize_error(_fetch_error(reader, replica), replica.machine.vm_id)
+    def get_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
+        error = normalize_error(errors.get(_build_path(replica), ""), replica.machine.vm_id)
         return _choose_severity(replica, reader.now), replica.state, error
 
-    replicas = fetch_stale_replicas(reader, machines, context.fetch_all_machines())
-    for (severity, state, _), group in group_by(replicas, fetch_group_key).items():
+    for (severity, state, _), group in group_by(replicas, get_group_key).items():
         text = join_present(
-            _explain_jobs(reader, state, group),
+            _explain_jobs(reader, state, group, errors.get(_build_path(group[0]), "")),
             _describe_failover(group, reader.now),
             _describe_failover_without_sync(group),
             NEXT_STEPS[state],
+            _list_other_machines(group[MAX_NAMES:]),
             separator=" ",
         )
         yield Finding(severity, text)
     yield from _report_if_healthy(context, [job for _, job in fetch_job_statuses(reader, machines)])
 
 
-def _fetch_error(reader: ClusterReader, replica: StaleReplica) -> str:
-    if replica.state is not JobState.FAILING:
-        return ""
-    path = f"nodes/{replica.node}/replication/{replica.job.get('id')}"
-    return fetch_failure_reason(reader, path, replica.job["error"])
+def _build_path(replica: StaleReplica) -> str:
+    return f"nodes/{replica.node}/replication/{replica.job.get('id')}"
 
 
 def _choose_severity(replica: StaleReplica, now: float) -> Severity:
@@ -71,14 +79,22 @@ def _choose_severity(replica: StaleReplica, now: float) -> Severity:
     return Severity.WARNING
 
 
-def _explain_jobs(reader: ClusterReader, state: JobState, group: list[StaleReplica]) -> str:
+def _explain_jobs(
+    reader: ClusterReader, state: JobState, group: list[StaleReplica], error: str
+) -> str:
     subject = inflect(group, "A replication job is", f"{len(group)} replication jobs are")
     jobs = join_truncated((_explain_job(reader, replica) for replica in group), "; ")
     if state is JobState.FAILING:
-        return f"{subject} failing: {quote(_fetch_error(reader, group[0]))}. Affected: {jobs}."
+        return f"{subject} failing: {quote(error)}. Affected: {jobs}."
     if state is JobState.OVERDUE:
         return f"{subject} more than a day overdue: {jobs}."
     return f"{subject} disabled: {jobs}."
+
+
+def _list_other_machines(replicas: list[StaleReplica]) -> str:
+    ids = dict.fromkeys(str(replica.machine.vm_id) for replica in replicas)
+    names = join_truncated(ids, limit=MAX_LISTED_IDS)
+    return names and f"Machines of the other jobs: {names}."
 
 
 def _explain_job(reader: ClusterReader, replica: StaleReplica) -> str:

@@ -17,7 +17,6 @@ from ....text.names import (
     format_names_or_count,
     join_or_count,
 )
-from ....text.sanitize import sanitize
 from ....text.times import DAY, MINUTE
 from ..base import Finding, Rule, RuleContext, Severity, Topic, format_occasions
 
@@ -125,9 +124,7 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
         if len(restarts) >= MIN_REPORTED_RESTARTS:
             moments = [task.start_time for task in restarts]
             occasions = format_occasions(moments, times, history.complete_since)
-            users = join_truncated(
-                sorted({sanitize(format_user(task, machine), 80) for task in restarts})
-            )
+            users = join_truncated(sorted({format_user(task, machine) for task in restarts}))
             descriptions.append(f"{machine.short} {occasions} by {users}")
     if descriptions:
         text = f"Reset or restarted again and again: {join_truncated(descriptions, '; ')}."

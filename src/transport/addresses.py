@@ -1,0 +1,102 @@
+"""Look up a host's name once for all new connections.
+
+A call opens several connections, and one lookup can take 5 s, as macOS needs for a name in .local.
+Connections through a proxy do not use this module.
+"""
+
+import socket
+import time
+from concurrent.futures import Future
+from contextlib import suppress
+from threading import Lock
+from typing import Any, NamedTuple, cast
+
+from urllib3 import HTTPSConnectionPool
+from urllib3.connection import HTTPSConnection
+from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
+from urllib3.util.connection import allowed_gai_family
+
+from .workers import WorkerPool
+
+MAX_AGE = 30.0  # seconds, after which the next pause in the requests ends a lookup's use
+MAX_LOOKUP_THREADS = 100  # one for each host at most
+
+Target = tuple[str, int]  # a host and a port
+
+
+class Lookup(NamedTuple):
+    result: Future[list[Any]]  # of getaddrinfo
+    start: float
+
+
+class AddressBook:
+    """Opens sockets. The addresses of a host are kept until they fail, or until `forget_old`."""
+
+    def __init__(self) -> None:
+        self._lookups: dict[Target, Lookup] = {}
+        self._threads = WorkerPool(MAX_LOOKUP_THREADS, idle_timeout=0)
+        self._lock = Lock()
+
+    def connect(self, target: Target, timeout: float | None) -> socket.socket:
+        """Connect to the first address that accepts. Raises OSError."""
+        with self._lock:
+            if target not in self._lookups:
+                options = (allowed_gai_family(), socket.SOCK_STREAM)
+                result = self._threads.submit(socket.getaddrinfo, *target, *options)
+                self._lookups[target] = Lookup(result, time.time())
+            lookup = self._lookups[target]
+        try:
+            return _connect_to_any(lookup.result.result(), timeout)
+        except OSError:
+            with self._lock:
+                if self._lookups.get(target) is lookup:
+                    del self._lookups[target]
+            raise
+
+    def forget_old(self) -> None:
+        with self._lock:
+            self._lookups = {
+                target: lookup
+                for target, lookup in self._lookups.items()
+                if 0 <= time.time() - lookup.start < MAX_AGE
+            }
+
+
+def _connect_to_any(addresses: list[Any], timeout: float | None) -> socket.socket:
+    """Like socket.create_connection, which would look the addresses up again."""
+    *others, last = addresses
+    for address in others:
+        with suppress(OSError):  # the error of the last address is raised
+            return _connect(address, timeout)
+    return _connect(last, timeout)
+
+
+def _connect(address: Any, timeout: float | None) -> socket.socket:
+    family, kind, protocol, _, socket_address = address
+    connection = socket.socket(family, kind, protocol)
+    try:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.settimeout(timeout)
+        connection.connect(socket_address)
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+def create_pool_class(addresses: AddressBook) -> type[HTTPSConnectionPool]:
+    """Return a class of connection pools whose sockets come from `addresses`."""
+
+    class Connection(HTTPSConnection):
+        def _new_conn(self) -> socket.socket:
+            try:
+                return addresses.connect((self._dns_host, self.port), cast(float, self.timeout))
+            except TimeoutError as error:
+                raise ConnectTimeoutError(self, str(error)) from error
+            except (OSError, UnicodeError) as error:  # the second is for a malformed name
+                raise NewConnectionError(self, str(error)) from error
+
+    class Pool(HTTPSConnectionPool):
+        ConnectionCls = Connection
+
+    return Pool
