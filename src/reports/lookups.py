@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from ..cluster.storage.storages import fetch_node_storages
-from ..diagnostics.rules.backups.full_backup_targets import (
+from ..diagnostics.rules.storage.full_backup_targets import (
     fetch_full_targets,
     fetch_space_failures,
     list_affected_storages,

@@ -14,7 +14,7 @@ from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
 from .config import fetch_machines_with_configs, parse_ip, parse_mac
-from .freezes import fetch_freeze_risks
+from .quiescing import fetch_quiescing_risks
 
 ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
 ADDRESS_SEARCH_TIMEOUT = 8.0
@@ -42,10 +42,10 @@ def fetch_addresses(
 ) -> AddressResponses:
     """Fetch IP addresses from each VM's guest agent and from each container's node.
 
-    A VM that may be frozen is not asked, and gets an error that says so.
+    A VM that may be quiesced is not asked, and gets an error that says so.
     """
     guests = sorted(machines, key=lambda machine: machine.type)  # containers respond at once
-    skipped = fetch_freeze_risks(reader, guests)
+    skipped = fetch_quiescing_risks(reader, guests)
     endpoints = {
         machine.vm_id: build_addresses_endpoint(machine, timeout, throttle)
         for machine in guests

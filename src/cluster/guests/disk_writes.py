@@ -46,7 +46,7 @@ def fetch_start_of_write_pause(reader: ClusterReader, vm: Machine) -> float:
 def _build_endpoint(vm: Machine, timeframe: str) -> Endpoint[list[WriteRate]]:
     return Endpoint(
         f"{vm.path}/rrddata?timeframe={timeframe}",
-        "disk writes of VMs that may be frozen",
+        "disk writes of VMs that may not have been thawed",
         DETAIL_TIMEOUT,
         parse=_parse_write_rates,
     )

@@ -29,12 +29,12 @@ from ...transport.values import parse_bool, parse_list
 from ..guests.agent import AddressResponses, fetch_machines_with_address
 from ..guests.bind_mounts import fetch_needed_storages
 from ..guests.config import DeviceKind, fetch_config, fetch_configs, parse_ip
-from ..guests.freezes import MayBeFrozenError
+from ..guests.quiescing import MayBeQuiescedError
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
 NO_ADDRESS = "guest IP addresses are unknown"
-MAY_BE_FROZEN = (
+MAY_BE_QUIESCED = (
     "addresses are not requested while a backup, snapshot or replication may freeze a VM"
 )
 
@@ -156,8 +156,8 @@ def _record_unknown_addresses(
         response = responses.get(guest.vm_id)
         if _is_late(response):
             reasons[guest.vm_id] = NO_RESPONSE
-        elif isinstance(response, MayBeFrozenError):
-            reasons[guest.vm_id] = MAY_BE_FROZEN
+        elif isinstance(response, MayBeQuiescedError):
+            reasons[guest.vm_id] = MAY_BE_QUIESCED
         elif reports_missing_agents and not probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS
     unknown = [guest for guest in guests if guest.vm_id in reasons]

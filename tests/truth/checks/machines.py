@@ -49,8 +49,8 @@ def _check_identity(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
     if case.lost:  # a node's own list calls each VM that has a process "running"
         statuses.add(inventory.render_guest(case.history, guest)["status"])
     is_right = (row["node"], row["type"]) == (guest.node, guest.kind) and row["status"] in statuses
-    if not is_right or row["name"] not in (None, guest.name):
-        statement = f"{row['name']} on {row['node']} is {row['status']}"
+    if not is_right or row.get("name") not in (None, guest.name):
+        statement = f"{row.get('name')} on {row['node']} is {row['status']}"
         yield Fault(f"the machine is {guest}", statement, case.last_day, guest.vm_id)
 
 

@@ -1,7 +1,7 @@
 """Report the storages that had no room for a machine's last backup.
 
 Such a storage can look fine by day, so only the backup's log shows the problem. This check is for
-list_storage. The other lists report every failed backup, in `backups`.
+list_storage. The other lists report every failed backup, in `rules/backups`.
 
 The warning ends with the next result for the same machine and storage. It also ends after a day if
 no job is enabled, or if the backup was manual (including Run now) and a job has since been due
@@ -48,9 +48,13 @@ from ....transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ....transport.endpoints import RESOURCES
 from ....transport.reader import ClusterReader
 from ...explanations.space import advise_on_space, describe_effects
+from ..backups.backup_outcomes import (
+    RECENT_FAILURE_AGE,
+    fetch_current_failures,
+    find_failures_without_room,
+)
 from ..base import Finding, Severity, record_errors_as_unchecked
-from ..storage.storages import RULES as SPACE_RULES
-from .backup_outcomes import RECENT_FAILURE_AGE, fetch_current_failures, find_failures_without_room
+from .storages import RULES as SPACE_RULES
 
 GAP_LABEL = "backup results"
 # This list is much shorter than NODE_TASKS. It also has running tasks, and those with warnings.

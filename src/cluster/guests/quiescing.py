@@ -1,9 +1,10 @@
-"""Which VMs Proxmox may be freezing, so that their guest agents must not be asked.
+"""Which VMs Proxmox may be quiescing, so that their guest agents must not be asked.
 
-Proxmox freezes and thaws a guest through the agent's only channel, and a command fails if it
-receives the late response to another one (QMPClient.pm). The guest could then stay frozen.
+To quiesce a VM, Proxmox blocks the writes to its file systems with `fs-freeze`. That command and
+`fs-thaw` use the agent's only channel, and fail if they receive the late response to another one
+(QMPClient.pm). The writes could then stay blocked. A "frozen" VM is one whose kernel has stopped.
 
-A backup or a snapshot locks the VM, but replication does not. A freeze is still missed if it is
+A backup or a snapshot locks the VM, but replication does not. Quiescing is still missed if it is
 that of a live clone, or if a backup, a snapshot or "Schedule now" begins after the check.
 """
 
@@ -17,7 +18,7 @@ from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
 from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob, is_disabled
 
-FREEZING_LOCKS = ("backup", "snapshot")
+QUIESCING_LOCKS = ("backup", "snapshot")
 SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can respond late
 # The parser gives this endpoint a key of its own, for a call that has a cached status already.
 LIVE_REPLICATION_STATUS = replace(REPLICATION_STATUS, cache_ttl=0, parse=parse_rows)
@@ -26,22 +27,22 @@ SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT
 SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
 
 
-class MayBeFrozenError(ProxmoxError):
-    """A VM's guest agent was not asked, because Proxmox may be freezing the guest."""
+class MayBeQuiescedError(ProxmoxError):
+    """A VM's guest agent was not asked, because Proxmox may be quiescing the guest."""
 
 
-def fetch_freeze_risks(
+def fetch_quiescing_risks(
     reader: ClusterReader, machines: Collection[Machine]
-) -> dict[int, MayBeFrozenError]:
+) -> dict[int, MayBeQuiescedError]:
     """Return the reason for each VM whose agent must not be asked now, by vm_id."""
     vms = [machine for machine in machines if machine.type == "qemu"]
-    reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in FREEZING_LOCKS])
+    reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in QUIESCING_LOCKS])
     for vm in vms:
-        if vm.lock in FREEZING_LOCKS:
+        if vm.lock in QUIESCING_LOCKS:
             reasons[vm.vm_id] = (
                 f"a {vm.lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
             )
-    return {vm_id: MayBeFrozenError(reason) for vm_id, reason in reasons.items()}
+    return {vm_id: MayBeQuiescedError(reason) for vm_id, reason in reasons.items()}
 
 
 def _fetch_replication_risks(reader: ClusterReader, vms: list[Machine]) -> dict[int, str]:
