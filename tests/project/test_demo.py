@@ -16,6 +16,7 @@ import anyio.to_thread
 import pytest
 import requests
 from dotenv import dotenv_values
+from requests import ReadTimeout
 
 from src import server
 from src.client import ProxmoxClient
@@ -223,18 +224,33 @@ def read_python_examples():
 
 
 @pytest.mark.parametrize(("status", "exit_status"), [("online", 0), ("offline", 1)])
-def test_the_nightly_script_fails_on_a_critical_problem(proxmox, capfd, status, exit_status):
+def test_the_nightly_script_fails_on_a_critical_problem(
+    proxmox, capfd, monkeypatch, status, exit_status
+):
+    monkeypatch.setitem(
+        sys.modules, "mcp_proxmox.client", sys.modules["src.client"]
+    )  # as installed
     proxmox.add_node("pve1")
     proxmox.add_node("pve2", status)
-    _, script = read_python_examples()
+    _, script, _ = read_python_examples()
     with pytest.raises(SystemExit) as exit_info:
         exec(script, {})
     assert exit_info.value.code == exit_status
     assert ("CRITICAL" in capfd.readouterr().out) is bool(exit_status)
 
 
+def test_the_example_with_own_settings_reports_a_lost_response(proxmox, capfd, monkeypatch):
+    for name in ("client", "models", "settings"):
+        monkeypatch.setitem(sys.modules, f"mcp_proxmox.{name}", sys.modules[f"src.{name}"])
+    proxmox.add_machine(100, "pve1", status="stopped")
+    proxmox.responses["nodes/pve1/qemu/100/status/start"] = ReadTimeout()
+    *_, example = read_python_examples()
+    exec(example, {"secret": SECRET})
+    assert capfd.readouterr().out.startswith("Outcome unknown")
+
+
 def test_the_python_example_runs_on_the_demo_cluster(monkeypatch, capfd, patience):
-    example, _ = read_python_examples()
+    example, *_ = read_python_examples()
 
     async def run_example():
         async with serve_cluster(DemoCluster()) as environ:
