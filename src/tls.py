@@ -70,22 +70,20 @@ def load_ca(value: str) -> str:
 
 def _load_ca_file(path: str) -> str:
     """Read a PEM or DER file, and return its certificates as PEM. Raises ValueError on failure."""
-    safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
     try:
         content = read_small_file(Path(path))
         if content.startswith(b"\x30\x82"):  # DER, which Windows exports
             return _parse_certificates(ssl.DER_cert_to_PEM_cert(content))
         return _parse_certificates(decode_text(content))
-    except MixedEncodingError as error:
-        raise ValueError(
-            f"PROXMOX_VERIFY_SSL is {safe_path}, which {error}. {SAVE_AS_UTF8}"
-        ) from None
     except (OSError, ValueError) as error:
         problem = "but must be true, false or the path of a readable certificate file"
         if os.path.isdir(path):
             problem = "which is a directory instead of a certificate file"
         elif isinstance(error, FileTooLargeError):
             problem = f"which {error}"
+        elif isinstance(error, MixedEncodingError):
+            problem = f"which {error}. If it is a text file, save it as UTF-8"
+        safe_path = sanitize(re.sub(UUID, "***", path), 80)  # it may be the misplaced secret
         raise ValueError(
             f"PROXMOX_VERIFY_SSL is {safe_path}, {problem}. To use Proxmox's own CA, "
             f"{EXPORT_CA_STEPS}."

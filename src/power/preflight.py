@@ -85,8 +85,8 @@ def refuse_if_impossible(request: PowerRequest) -> None:
         if is_hibernated:
             raise ProxmoxError(
                 f"{machine.label} is off and locked as hibernated, so it cannot be rebooted",
-                "If list_machines with its name does not call that lock left over, call "
-                "start_machine to resume it from its saved memory.",
+                "Call list_machines with its name, and follow any advice on that lock. If there is "
+                "none, call start_machine to resume it from its saved memory.",
             )
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")

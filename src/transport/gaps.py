@@ -18,7 +18,8 @@ from .errors import (
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
 OLD_FIGURES = "; any figures shown are old"
-WITHHELD = "not requested, because the request could hang; any figures shown may be old"
+POSSIBLY_OLD_FIGURES = "; any figures shown may be old"
+WITHHELD = f"not requested, because the request could hang{POSSIBLY_OLD_FIGURES}"
 LOST_TWICE = (
     "not requested, because a disk query was unanswered twice; check the disks and pools, then "
     "restart this MCP server"
@@ -79,8 +80,8 @@ class GapLog:
         for gap in gaps:
             is_stuck = gap.reason == STILL_BEING_READ and gap.node in silent_nodes
             reason = NO_RESPONSE if is_stuck else gap.reason
-            if (gap.subject, gap.node) in self._outdated and reason != WITHHELD:
-                reason += OLD_FIGURES
+            if (gap.subject, gap.node) in self._outdated:
+                reason = reason.removesuffix(POSSIBLY_OLD_FIGURES) + OLD_FIGURES
             yield gap._replace(reason=reason)
 
 

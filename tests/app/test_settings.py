@@ -306,7 +306,7 @@ def test_another_programs_env_file_is_ignored(monkeypatch: Patch, tmp_path: Path
     set_variables_in_all_sources(monkeypatch, tmp_path, [{}, {}, VALID_SETTINGS])
     for foreign in (
         b"DEBUG=1",
-        b"DEBUG=1\nA\0=\0",
+        b"PROXMOX_HOST=x\nA\0=\0",
         "# Clé".encode("latin-1"),
         b"PROXMOX_URL=https://other.lan",
     ):
@@ -589,5 +589,5 @@ def test_utf_16_that_was_added_to_a_ca_file_is_refused(fakepve_cafile, tmp_path)
     content = pem.encode() + pem.encode("utf-16-le")
     (tmp_path / "ca.pem").write_bytes(content)
     for value in (str(tmp_path / "ca.pem"), b64encode(content).decode()):
-        with pytest.raises(ProxmoxError, match=r"has null characters.* Save it as UTF-8"):
+        with pytest.raises(ProxmoxError, match=r"has null characters.* [Ss]ave it as UTF-8"):
             Settings.parse(VALID_SETTINGS | {VERIFY_SSL: value})

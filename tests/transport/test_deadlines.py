@@ -14,6 +14,7 @@ from src.transport.reader import ClusterReader
 from tests.support.faults import delay_response
 from tests.support.mcp_client import Patch
 from tests.support.outcomes import Outcome
+from tests.support.overrides import set_row
 from tests.support.replay import ENVIRON, Replay
 from tests.support.scenarios import healthy_scenario, infrastructure_scenario
 from tests.support.transcripts import run_scenario
@@ -90,3 +91,12 @@ def test_a_slow_first_connection_does_not_use_up_the_short_timeouts(monkeypatch)
     api, _ = start_replay(monkeypatch, *slow)
     tasks = Endpoint("cluster/tasks", timeout=DETAIL_TIMEOUT)
     assert open_reader(api, LIST_TIMEOUT, [tasks]).fetch_error(tasks) is None
+
+
+@pytest.mark.parametrize("paths", [("status",), ("disks/zfs", "lxc")])
+def test_each_of_many_hung_nodes_is_reported(monkeypatch, paths):
+    names = [f"hung{number}" for number in range(8)]
+    nodes = [set_row("/nodes", "node", name, status="online") for name in names]
+    slow = [delay_response(f"/nodes/{name}/{path}", 60) for name in names for path in paths]
+    answer, _ = run_scenario(infrastructure_scenario("", *nodes, *slow), monkeypatch)
+    assert answer.data["attention"][0].startswith(f"CRITICAL: Nodes {', '.join(names)} are")

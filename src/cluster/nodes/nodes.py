@@ -28,11 +28,13 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
     """
     reader.prefetch(NODE_STATUS, nodes=names)
     in_maintenance = fetch_nodes_in_maintenance(reader)
+    # Each probe of a hung node takes a second or more, and the call's time is limited.
+    probes = {name: reader.api.submit(probe_unreachable, reader, name) for name in names}
     nodes = []
     for name in sorted(names):
         status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
         node = parse_node(reader.nodes[name], status)
-        if probe_unreachable(reader, name):
+        if probes[name].result():
             node = Node(name, "unknown", online_in_cluster=name in fetch_cluster_members(reader))
         elif node.status == "unknown" and status:
             node.status = "online"

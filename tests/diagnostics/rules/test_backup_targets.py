@@ -122,6 +122,17 @@ def test_a_run_whose_default_storage_is_down_has_failed_and_was_not_missed(call,
     assert "may be new" not in answer.text
 
 
+@pytest.mark.parametrize(("task_count", "is_blamed"), [(1, False), (2, True)])
+def test_a_job_without_storage_does_not_inherit_another_jobs_failure(call, task_count, is_blamed):
+    error = "could not activate storage 'nas': storage 'nas' is disabled"
+    answer = call(
+        partial(add_job_without_storage, id="a", vmid="100,101"),
+        add_backup_job(LAST_NIGHT, id="b", vmid="102,200"),
+        *(add_failed_backup(LAST_NIGHT + second, error) for second in range(task_count)),
+    )
+    assert ("to the node's default storage failed" in answer.text) is is_blamed
+
+
 def test_the_storage_of_a_guests_disk_is_not_taken_for_the_target(call):
     options = "100 101 --dumpdir /mnt/usb"
     answer = call(

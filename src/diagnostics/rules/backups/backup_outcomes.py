@@ -13,8 +13,10 @@ from ....cluster.backups.backups import (
     BackupJob,
     DueBackups,
     command_includes_machine,
+    fetch_enabled_jobs,
     find_last_good_backup,
     get_backup_results,
+    get_job_target,
     job_matches_log,
     parse_selection,
 )
@@ -124,15 +126,34 @@ def _find_unfinished_run(
     blocker = find_blocking_backup(history, machine.node, job.last_due)
     if blocker and _has_run_too_long(history, blocker, job):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
-    for log in logs:
-        if _is_unfinished_run(log, job, machine) and was_on_node_at(
-            history, machine, log.task.node, log.task.start_time, last.end_time
+    for log in sorted(logs, key=lambda log: not log.command):  # a command is better evidence
+        if (
+            _is_unfinished_run(log, job, machine)
+            and was_on_node_at(history, machine, log.task.node, log.task.start_time, last.end_time)
+            and not _probe_run_of_other_job(history, log, job, logs)
         ):
             return log
     for log in logs:
         if _is_overrunning(history, log, job, machine) and not _was_behind(job, last, log):
             return log
     return None
+
+
+def _probe_run_of_other_job(
+    history: TaskHistory, log: BackupLog, job: BackupJob, logs: list[BackupLog]
+) -> bool:
+    """Whether the jobs that name a log's storage account for all its tasks at `job`'s due time."""
+    if not log.targets or job.target in log.targets:
+        return False
+    task_count = sum(
+        (other.target, other.task.node) == (log.target, log.task.node)
+        for other in logs
+        if job.was_last_due_for(other.task)
+    )
+    return task_count <= sum(
+        (get_job_target(row), row.get("schedule")) == (log.target, job.row.get("schedule"))
+        for row in fetch_enabled_jobs(history.reader)
+    )
 
 
 def _was_behind(job: BackupJob, last: BackupResult, log: BackupLog) -> bool:

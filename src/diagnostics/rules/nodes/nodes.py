@@ -86,7 +86,11 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
 
 def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Finding]:
     reader = context.reader
-    outages = {node.node: _fetch_node_outage(reader, node) for node in fetch_nodes(reader, names)}
+    workers = {
+        node.node: reader.api.submit(_fetch_node_outage, reader, node)
+        for node in fetch_nodes(reader, names)
+    }
+    outages = {name: worker.result() for name, worker in workers.items()}
     for outage, nodes in group_by(outages, outages.get).items():
         if not outage:
             continue
