@@ -211,6 +211,7 @@ NO_CLAIM = (
     r"is incomplete.*|^Older events and usage",
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not show who.*|the checks that ran|.*: no response in time$|did not respond|timed out",
+    r".*: not requested, because this call had used up its time$",
     r"^Privileged: ",
     r"^Guests' memory: .*|^HA manages \d+ of these running guests.*|^\d+ running containers? use.*",
     r"^Storage .* the disks of all its guests are configured with .*",
