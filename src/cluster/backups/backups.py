@@ -84,6 +84,10 @@ class BackupJob:
         """Whether a task started when the job was last due."""
         return 0 <= task.start_time - self.last_due < JOB_START_TOLERANCE
 
+    def lacks_target_of(self, log: BackupLog) -> bool:
+        """Whether a log names a target that the job does not name."""
+        return bool(log.targets) and self.target not in log.targets
+
     def may_have_target_of(self, log: BackupLog) -> bool:
         """Until a task logs its target, only its start time links it to a job.
 

@@ -126,7 +126,7 @@ def _find_unfinished_run(
     blocker = find_blocking_backup(history, machine.node, job.last_due)
     if blocker and _has_run_too_long(history, blocker, job):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
-    for log in sorted(logs, key=lambda log: not log.command):  # a command is better evidence
+    for log in sorted(logs, key=job.lacks_target_of):  # those logs are the weakest evidence
         if (
             _is_unfinished_run(log, job, machine)
             and was_on_node_at(history, machine, log.task.node, log.task.start_time, last.end_time)
@@ -143,7 +143,7 @@ def _probe_run_of_other_job(
     history: TaskHistory, log: BackupLog, job: BackupJob, logs: list[BackupLog]
 ) -> bool:
     """Whether the jobs that name a log's storage account for all its tasks at `job`'s due time."""
-    if not log.targets or job.target in log.targets:
+    if not job.lacks_target_of(log):
         return False
     task_count = sum(
         (other.target, other.task.node) == (log.target, log.task.node)
