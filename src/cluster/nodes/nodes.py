@@ -4,7 +4,7 @@ A stopped pvedaemon is recognised only after two refused requests. It can be mis
 while the gate withholds requests.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from ...models import Node
 from ...text.sanitize import sanitize
@@ -28,13 +28,13 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
     """
     reader.prefetch(NODE_STATUS, nodes=names)
     in_maintenance = fetch_nodes_in_maintenance(reader)
-    # Each probe of a hung node takes a second or more, and the call's time is limited.
-    probes = {name: reader.api.submit(probe_unreachable, reader, name) for name in names}
+    suspects = [n for n in reader.online if n in names and reader.fetch_error(NODE_STATUS, n)]
+    unreachable = _select_by_probe(reader, probe_unreachable, suspects)
     nodes = []
     for name in sorted(names):
         status = reader.fetch_dict(NODE_STATUS, name) if name in reader.online else {}
         node = parse_node(reader.nodes[name], status)
-        if probes[name].result():
+        if name in unreachable:
             node = Node(name, "unknown", online_in_cluster=name in fetch_cluster_members(reader))
         elif node.status == "unknown" and status:
             node.status = "online"
@@ -43,6 +43,27 @@ def fetch_nodes(reader: ClusterReader, names: Collection[str]) -> list[Node]:
         node.maintenance = name in in_maintenance
         nodes.append(node)
     return nodes
+
+
+def fetch_unresponsive_nodes(reader: ClusterReader, names: Collection[str]) -> set[str]:
+    """Return the named nodes that are online, and for which `probe_unresponsive` is true."""
+    online = [name for name in reader.online if name in names]
+    reader.prefetch(ZFS_POOLS, nodes=online)
+    suspects = [
+        name
+        for name in online
+        if reader.peek(ZFS_POOLS, name, SEND_TIMEOUT) is None
+        or reader.fetch_error(NODE_STATUS, name)
+    ]
+    return _select_by_probe(reader, probe_unresponsive, suspects)
+
+
+def _select_by_probe(
+    reader: ClusterReader, probe: Callable[[ClusterReader, str], bool], names: list[str]
+) -> set[str]:
+    """Probe the nodes concurrently. A hung one takes seconds, and the call's time is limited."""
+    workers = {name: reader.api.submit(probe, reader, name) for name in names}
+    return {name for name, worker in workers.items() if worker.result()}
 
 
 def fetch_nodes_in_maintenance(reader: ClusterReader) -> set[str]:

@@ -17,8 +17,8 @@ from ....cluster.nodes.load import fetch_arc_sizes
 from ....cluster.nodes.nodes import (
     fetch_cluster_members,
     fetch_nodes,
+    fetch_unresponsive_nodes,
     probe_daemon_refusing,
-    probe_unresponsive,
 )
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....models import FULL, Node, share
@@ -86,11 +86,9 @@ def check_node_availability(context: RuleContext) -> Iterator[Finding]:
 
 def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Finding]:
     reader = context.reader
-    workers = {
-        node.node: reader.api.submit(_fetch_node_outage, reader, node)
-        for node in fetch_nodes(reader, names)
-    }
-    outages = {name: worker.result() for name, worker in workers.items()}
+    statuses = fetch_nodes(reader, names)
+    unresponsive = fetch_unresponsive_nodes(reader, names)
+    outages = {n.node: _fetch_node_outage(reader, n, n.node in unresponsive) for n in statuses}
     for outage, nodes in group_by(outages, outages.get).items():
         if not outage:
             continue
@@ -109,9 +107,11 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
         yield Finding(outage.severity, join_present(text, command, outage.advice, separator=" "))
 
 
-def _fetch_node_outage(reader: ClusterReader, node: Node) -> NodeOutage | None:
+def _fetch_node_outage(
+    reader: ClusterReader, node: Node, is_unresponsive: bool
+) -> NodeOutage | None:
     shutdown = fetch_last_shutdown(reader, node.node)
-    is_down = node.status == "offline" or probe_unresponsive(reader, node.node)
+    is_down = node.status == "offline" or is_unresponsive
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
         advice = "Check again in a few minutes."
         return NodeOutage(Severity.NOTICE, "shutting down or rebooting", advice)
