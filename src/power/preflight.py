@@ -85,8 +85,9 @@ def refuse_if_impossible(request: PowerRequest) -> None:
         if is_hibernated:
             raise ProxmoxError(
                 f"{machine.label} is off and locked as hibernated, so it cannot be rebooted",
-                "Call list_machines with its name, and follow any advice on that lock. If there is "
-                "none, call start_machine to resume it from its saved memory.",
+                'Call list_machines with its name. If that says "locked as hibernated" too, call '
+                "start_machine to resume it. Otherwise its saved memory may be outdated, so ask an "
+                "administrator first.",
             )
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")

@@ -18,7 +18,7 @@ from urllib3.util.connection import allowed_gai_family
 
 from .workers import WorkerPool
 
-MAX_AGE = 30.0  # seconds, after which the next pause in the requests ends a lookup's use
+MAX_AGE = 30.0  # seconds; an older lookup is dropped at the next pause in the requests
 MAX_LOOKUP_THREADS = 100  # one for each host at most
 
 Target = tuple[str, int]  # a host and a port

@@ -32,7 +32,7 @@ def open_reader(
     last_nodes = api.route.last_nodes  # no need to wait for /nodes
     reader.prefetch(*endpoints, nodes=select_nodes(last_nodes, only_node))
     api.route.last_nodes = reader.fetch_nodes()
-    reader.restart_timeouts()  # the lookup of the host's name can take longer than a short one
+    reader.restart_timeouts()  # a slow lookup of the host's name may have used up the short ones
     reader.prefetch(*endpoints, nodes=select_nodes(reader.online, only_node))
     reader.prefetch_time_zone()
     return reader

@@ -9,6 +9,7 @@ from .cache import Ttl
 from .errors import (
     NotProxmoxError,
     Obstacle,
+    OutOfTimeError,
     TokenRejectedByNodeError,
     WithheldError,
     is_timeout,
@@ -62,6 +63,8 @@ class GapLog:
             gap = Gap(subject, LOST_TWICE if is_final else WITHHELD, node, timed_out=True)
         elif is_timeout(reason):
             gap = Gap(subject, NO_RESPONSE, node, advice or TIMEOUT_ADVICE, timed_out=True)
+        elif isinstance(reason, OutOfTimeError):
+            gap = Gap(subject, _describe_error(reason), node, TIMEOUT_ADVICE)
         else:
             if reason.status >= 595 or isinstance(
                 reason, NotProxmoxError | TokenRejectedByNodeError

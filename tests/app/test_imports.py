@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from src.power.audit import PowerActionAudit, close_all
 from src.server import mcp
 from src.version import RELEASE
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
@@ -111,3 +112,11 @@ def test_a_program_keeps_its_transport(monkeypatch, transport):
     monkeypatch.setattr(mcp, f"run_{transport.replace('-', '_')}_async", serve)
     mcp.run(transport, port=8123)
     assert received == [{"port": 8123}]
+
+
+def test_no_step_follows_the_final_audit_line_at_exit(caplog):
+    audit = PowerActionAudit("start", 100, "pve1")
+    audit.write("sending request")
+    close_all()
+    audit.write("in progress", "UPID")
+    assert 'outcome="unknown: the request was sent' in caplog.messages[-1]

@@ -55,7 +55,7 @@ def test_all_of_200_failing_replication_jobs_are_named_in_time(monkeypatch):
     (problem,) = (line for line in answer.data["attention"] if "replication jobs are" in line)
     assert set(map(int, re.findall(r"\d+", problem))) >= set(VM_IDS)
     assert len(replay.source_by_path.keys() & logs) == 10
-    assert "only 10 of 200 failures' logs were read" in answer.text
+    assert "task logs: only the first 10 of 200 were read" in answer.text
 
 
 def test_ha_rules_at_most_double_the_work(monkeypatch):

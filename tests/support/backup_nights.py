@@ -6,6 +6,7 @@ from tests.support.overrides import Override, set_response
 from tests.support.replay import Row
 from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, add_backup_job, add_backup_task, add_task
+from tests.support.transcripts import run_scenario
 
 MACHINE_NAMES = {
     100: "db",
@@ -56,6 +57,14 @@ def build_backup_recording(now: int, *overrides: Override) -> Row:
     for override in overrides:
         override(recorded)
     return recorded
+
+
+def call_this_morning(
+    patch: Any, *overrides: Override, tool: str = "list_infrastructure", **arguments: Any
+) -> Any:
+    """Call a tool on the cluster of `build_backup_recording`, and return the answer."""
+    recorded = build_backup_recording(THIS_MORNING, *overrides)
+    return run_scenario(Scenario("", recorded, tool, arguments, 0), patch)[0]
 
 
 def backup_scenario(title: str, now: int, *overrides: Override) -> Scenario:

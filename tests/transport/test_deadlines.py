@@ -73,6 +73,7 @@ def test_a_loop_of_requests_cannot_extend_the_deadline(monkeypatch):
     assert [gap.reason for gap in reader.gaps] == [
         "not requested, because this call had used up its time"
     ]
+    assert all(gap.advice.startswith("Try again") for gap in reader.gaps)
 
 
 def test_a_call_that_is_out_of_time_still_uses_the_cache(monkeypatch):
@@ -100,3 +101,14 @@ def test_each_of_many_hung_nodes_is_reported(monkeypatch, paths):
     slow = [delay_response(f"/nodes/{name}/{path}", 60) for name in names for path in paths]
     answer, _ = run_scenario(infrastructure_scenario("", *nodes, *slow), monkeypatch)
     assert answer.data["attention"][0].startswith(f"CRITICAL: Nodes {', '.join(names)} are")
+
+
+def test_requests_are_still_sent_after_a_list_that_has_waited_for_a_scan(monkeypatch):
+    api, replay = start_replay(monkeypatch, delay_response("/nodes", 18))
+    monkeypatch.setattr(api.gate, "find_start_after_scan", lambda _: 9)
+    reader = ClusterReader(api)
+    reader.prefetch(slow_list := Endpoint("nodes"))
+    replay.clock.sleep(9.5)
+    reader.prefetch(Endpoint("cluster/status"))  # the first late request
+    assert reader.fetch_error(slow_list) is None
+    assert reader.fetch_error(Endpoint("cluster/resources")) is None

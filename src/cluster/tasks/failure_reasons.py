@@ -90,7 +90,7 @@ def fetch_failure_reasons(reader: ClusterReader, statuses: Mapping[str, object])
     vague = [path for path, status in statuses_by_path.items() if is_status_vague(status)]
     endpoints = {path: _build_log_endpoint(path) for path in vague[:MAX_LOGS]}
     if len(vague) > MAX_LOGS:
-        reader.gaps.add("task logs", f"only {MAX_LOGS} of {len(vague)} failures' logs were read")
+        reader.gaps.add("task logs", f"only the first {MAX_LOGS} of {len(vague)} were read")
     reader.prefetch(*endpoints.values())
     logs = {path: reader.fetch_list(endpoint) for path, endpoint in endpoints.items()}
     return {

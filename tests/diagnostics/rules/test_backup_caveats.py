@@ -12,14 +12,12 @@ from tests.support.backup_nights import (
     PVE2_BACKUP,
     THIS_MORNING,
     backup_log_path,
-    build_backup_recording,
+    call_this_morning,
 )
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.rrd import build_rrd_rows
-from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
-from tests.support.transcripts import run_scenario
 
 GIB = 1 << 30
 PRUNING = 'keeps monthly 12, but job "nightly" prunes the same backups by its own retention'
@@ -32,11 +30,7 @@ AGENT_ERROR = "Agent error: unable to thaw guest filesystem"  # from QemuServer/
 
 @pytest.fixture
 def call(monkeypatch):
-    def call(*overrides, tool="list_infrastructure", **arguments):
-        recorded = build_backup_recording(THIS_MORNING, *overrides)
-        return run_scenario(Scenario("", recorded, tool, arguments, 0), monkeypatch)[0]
-
-    return call
+    return partial(call_this_morning, monkeypatch)
 
 
 def add_jobs(nightly, monthly):

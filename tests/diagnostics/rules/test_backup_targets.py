@@ -7,15 +7,12 @@ import pytest
 from tests.support.backup_nights import (
     LAST_NIGHT,
     PREVIOUS_NIGHT,
-    THIS_MORNING,
     add_failed_backup,
     backup_log_path,
-    build_backup_recording,
+    call_this_morning,
 )
 from tests.support.overrides import set_resource, set_response, set_row
-from tests.support.scenarios import Scenario
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
-from tests.support.transcripts import run_scenario
 
 ON_LOCAL = "INFO: creating vzdump archive '/var/lib/vz/dump/vzdump-qemu-100.vma.zst'"
 ON_SERVER = "INFO: creating Proxmox Backup Server archive 'vm/100/2026-12-17T20:00:00Z'"
@@ -25,11 +22,7 @@ LOOKUP = {"tool": "list_machines", "name": "100"}
 
 @pytest.fixture
 def call(monkeypatch):
-    def call(*overrides, tool="list_infrastructure", **arguments):
-        recorded = build_backup_recording(THIS_MORNING, *overrides)
-        return run_scenario(Scenario("", recorded, tool, arguments, 0), monkeypatch)[0]
-
-    return call
+    return partial(call_this_morning, monkeypatch)
 
 
 def list_warnings(answer):
@@ -131,6 +124,17 @@ def test_a_job_without_storage_does_not_inherit_another_jobs_failure(call, task_
         *(add_failed_backup(LAST_NIGHT + second, error) for second in range(task_count)),
     )
     assert ("to the node's default storage failed" in answer.text) is is_blamed
+
+
+def test_a_jobs_own_failure_is_preferred_to_a_later_one_on_another_storage(call):
+    own_log = "INFO: starting new backup job: vzdump 100 101 --quiet 1", f"TASK ERROR: {HOOK_ERROR}"
+    answer = call(
+        partial(add_job_without_storage, vmid="100,101"),
+        add_failed_backup(LAST_NIGHT, HOOK_ERROR, *own_log),
+        add_failed_backup(LAST_NIGHT + 1, "could not activate storage 'nas': storage is disabled"),
+    )
+    (warning,) = (warning for warning in list_warnings(answer) if "VM 100" in warning)
+    assert HOOK_ERROR in warning
 
 
 def test_the_storage_of_a_guests_disk_is_not_taken_for_the_target(call):

@@ -221,6 +221,7 @@ def test_a_leftover_lock_of_a_hibernation_does_not_excuse_a_later_stop(ask, stat
     text = ask(*state, tool="list_machines", name="100").text
     assert 'the lock "suspended" is left over' in text
     assert not re.search("hibernated(,| by)", text)
+    assert "locked as hibernated" not in text  # the advice after a refused reboot relies on that
 
 
 def test_a_second_hibernation_is_no_problem(ask):

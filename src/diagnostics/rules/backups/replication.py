@@ -94,7 +94,7 @@ def _explain_jobs(
 def _list_other_machines(replicas: list[StaleReplica]) -> str:
     ids = dict.fromkeys(str(replica.machine.vm_id) for replica in replicas)
     names = join_truncated(ids, limit=MAX_LISTED_IDS)
-    return names and f"Machines of the other jobs: {names}."
+    return names and f"Also affected: {inflect(ids, 'machine', 'machines')} {names}."
 
 
 def _explain_job(reader: ClusterReader, replica: StaleReplica) -> str:
