@@ -276,6 +276,7 @@ MIGRATED_COPY = (
 )
 GUEST_PROBLEMS = [
     build_problem("INFO", [112], ["99%"], set_resource("qemu/112", cpu=0.99)),
+    build_problem("INFO", [300], ["85%"], set_resource("qemu/300", disk=85, maxdisk=100)),
     build_problem("INFO", [202], ["61%"], CONTAINER_WAITING_FOR_DISK_IO),
     build_problem("CRITICAL", ["pve3"], [], set_row("/nodes", "node", "pve3", status="offline")),
     build_problem("CRITICAL", [101], ["io-error"], set_resource("qemu/101", status="io-error")),
