@@ -4,7 +4,7 @@ from importlib import metadata
 from pathlib import Path
 from zlib import crc32
 
-RELEASE = "2.1.0"
+RELEASE = "2.2.0"
 SOURCE_DIR = Path(__file__).resolve().parent
 
 

@@ -155,6 +155,7 @@ def fetch_backup_details(selection: Selection) -> Details:
                 last_backup=good.archive_time,
                 last_backup_time=times.format_with_age(good.archive_time),
                 last_backup_storage=parse_text(log.storage),
+                last_backup_size=good.size,
                 backup_leaves_out=good.excluded_disks,
                 backup_has_no_disks=good.has_no_disks,
             )

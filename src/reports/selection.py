@@ -48,6 +48,7 @@ class MachineFields(TypedDict, total=False):
     last_backup: int | None
     last_backup_time: str | None
     last_backup_storage: str | None
+    last_backup_size: int | None
     backup_retention: tuple[str, ...]
     backup_error: str | None
     backup_error_time: str | None

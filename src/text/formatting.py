@@ -57,11 +57,14 @@ def format_bytes(total: float, used: float | None = None) -> str:
     return f"{used / factor:.1f} of {size}"
 
 
+def format_file_size(size: float) -> str:
+    """Format a size that can be small. Examples: 40 KiB, 12.5 MiB."""
+    return f"{size / 1024:.0f} KiB" if size < 1024**2 else format_bytes(size)
+
+
 def format_rate(bytes_per_second: float) -> str:
     """Format a data rate. Examples: 40 KiB/s, 12.5 MiB/s."""
-    if bytes_per_second < 1024**2:
-        return f"{bytes_per_second / 1024:.0f} KiB/s"
-    return f"{format_bytes(bytes_per_second)}/s"
+    return f"{format_file_size(bytes_per_second)}/s"
 
 
 def format_duration(seconds: int) -> str:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Sequence
 
-from ..models import Machine
+from ..models import Machine, Storage
 from .formatting import MAX_NAMES, group_by, inflect, join_truncated
 from .sanitize import quote
 
@@ -50,6 +50,12 @@ def describe_shared_problem(
         for machine, detail in zip(machines, details, strict=True)
     )
     return f"{len(machines)} machines{location} {problem}: {items}."
+
+
+def format_storage_location(storage: Storage) -> str:
+    """Name a storage, and the node of a local one. Example: storage "local" on pve1."""
+    location = "" if storage.shared else f" on {storage.nodes[0]}"
+    return f"storage {quote(storage.storage)}{location}"
 
 
 def format_storage_names(names: Iterable[str]) -> str:

@@ -78,6 +78,13 @@ class TimeFormatter:
         span = self.format_span(first, last, "and")
         return f"between {'about ' if is_estimate else ''}{span} ({ages})"
 
+    def format_dates(self, *times: float) -> str:
+        """Like `format_when`, but without the time of day. Example: on 2026-12-19 (17 days ago)."""
+        first, last = min(times), max(times)
+        start, end = self.format_date(first), self.format_date(last)
+        dates = f"on {start}" if start == end else f"between {start} and {end}"
+        return f"{dates} ({self._format_ages(first, last)})"
+
     def to_local(self, time: float) -> datetime:
         return datetime.fromtimestamp(time, self.zone)
 

@@ -64,6 +64,7 @@ def add_backup_task(
     end: tuple[str, ...] = (),
     waited: int = 0,
     name: str = "",
+    steps: dict[int, list[str]] | None = None,
     **changes: Any,
 ) -> Override:
     """Add a vzdump task that backs up the machines in `vm_ids`. Each backup takes a minute.
@@ -71,6 +72,7 @@ def add_backup_task(
     - `end` replaces the last lines of the log.
     - `waited` is the number of seconds spent waiting for the global lock.
     - `name` is the machine name in the log.
+    - `steps` has further log lines of the good backups, by machine ID.
     - A keyword such as `_101="no space"` makes the backup of machine 101 fail with that error.
     - Other keywords set fields of the task.
     """
@@ -89,6 +91,7 @@ def add_backup_task(
             lines += [*before, f"ERROR: Backup of VM {vm_id} failed - {error}"]
             lines.append(f"INFO: Failed at {format_log_time(time)}")
         else:
+            lines += (steps or {}).get(vm_id, [])
             lines.append(f"INFO: Finished Backup of VM {vm_id} (00:01:00)")
             lines.append(f"INFO: Backup finished at {format_log_time(time)}")
     status = "job errors" if "Failed at" in str(lines) else "OK"
@@ -102,6 +105,13 @@ def add_backup_task(
         "endtime": time + 2,
     }
     return add_task(row | changes, [{"n": n, "t": line} for n, line in enumerate(lines, 1)])
+
+
+def forget_backups(recorded: Row) -> None:
+    """Remove all tasks and backup jobs."""
+    for path in list(recorded["before"]):
+        if "/tasks" in path or path.startswith("/cluster/backup"):
+            del recorded["before"][path]
 
 
 def add_shutdown_task(vm_id: int, kind: str, node: str, start_time: int) -> Override:

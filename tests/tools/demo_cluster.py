@@ -431,6 +431,10 @@ def build_backup_log(node: str, start: int, failing_id: int | None) -> tuple[lis
             log.append(f"ERROR: Backup of VM {vm_id} failed - {BACKUP_ERROR}")
             log.append(f"INFO: Failed at {format_log_time(end)}")
         else:
+            size = guest.disk_used * BACKUP_COMPRESSION_RATIO / GIB
+            size_text = f"{size:.2f}GB" if size >= 1 else f"{int(size * 1024)}MB"
+            log.append(f"INFO: archive file size: {size_text}")
+            log.append(f"INFO: prune older backups with retention: keep-last={BACKUPS_KEPT}")
             log.append(f"INFO: Finished Backup of VM {vm_id} (0{timedelta(seconds=seconds)})")
             log.append(f"INFO: Backup finished at {format_log_time(end)}")
     return log, end

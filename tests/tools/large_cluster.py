@@ -88,6 +88,7 @@ def build_backup_log_json(upid: str, vm_ids: tuple[int, ...], backups: str) -> s
             lines.append(f"ERROR: Backup of VM {vm_id} failed - got timeout")
             lines.append(f"INFO: Failed at {timestamp}")
         else:
+            lines.append("INFO: archive file size: 4.70GB")
             lines.append(f"INFO: Backup finished at {timestamp}")
     lines.append("TASK ERROR: job errors" if has_failed else "TASK OK")
     return json.dumps([{"t": line} for line in lines])

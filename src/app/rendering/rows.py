@@ -17,6 +17,7 @@ from ...reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ...text.formatting import (
     format_bytes,
     format_duration,
+    format_file_size,
     format_percent,
     join_present,
     join_truncated,
@@ -280,7 +281,10 @@ def _format_remarks(machine: Machine) -> list[str]:
 
 
 def _format_last_backup(machine: Machine) -> str:
+    """The size comes first, or "without scsi1" would seem to say what the size omits."""
     text = machine.last_backup_time or ""
+    if machine.last_backup_size is not None:
+        text = f"{format_file_size(machine.last_backup_size)}, {text}"
     if machine.last_backup_storage:
         text += f" to {quote(machine.last_backup_storage)}"
     if machine.backup_has_no_disks:

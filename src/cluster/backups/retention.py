@@ -76,6 +76,21 @@ def explain_retention(
     return f"{setting}, {subject} {verb} the same backups by {owner} own retention"
 
 
+def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJobRow]) -> bool:
+    """Whether the jobs are known to remove no backups from a storage. Their own retention wins."""
+    retentions = [_parse_job_retention(job) for job in jobs]
+    if any(map(_removes_backups, retentions)):
+        return False
+    if all(retentions):
+        return True
+    retention = _parse_retention(_fetch_storage_config(reader, storage))
+    return not (reader.fetch_error(STORAGE_CONFIGS) or _removes_backups(retention))
+
+
+def _removes_backups(retention: Retention) -> bool:
+    return bool(retention) and "all" not in retention
+
+
 def _have_same_target(job: BackupJobRow, others: list[BackupJobRow]) -> bool:
     return all(get_job_target(other) == get_job_target(job) for other in others)
 
@@ -95,7 +110,7 @@ def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
         return "sets no retention"
     if not (reads_storage and job.get("storage")):
         return "sets no retention (its storage may)"
-    storage = _fetch_storage_config(reader, job)
+    storage = _fetch_storage_config(reader, get_job_target(job))
     if retention := _parse_retention(storage):
         name = quote(sanitize(storage["storage"], 80))
         setting = _format_retention(retention, storage.get("type"))
@@ -132,12 +147,12 @@ def _fetch_retention(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
     retention = _parse_job_retention(job)
     if retention or not reads_storage:
         return retention
-    return _parse_retention(_fetch_storage_config(reader, job))
+    return _parse_retention(_fetch_storage_config(reader, get_job_target(job)))
 
 
-def _fetch_storage_config(reader: ClusterReader, job: BackupJobRow) -> StorageConfig:
+def _fetch_storage_config(reader: ClusterReader, name: str) -> StorageConfig:
     configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
-    return configs.get(get_job_target(job), {})
+    return configs.get(name, {})
 
 
 def _parse_job_retention(job: BackupJobRow) -> Retention:

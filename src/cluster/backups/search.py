@@ -170,21 +170,28 @@ def _filter_and_sort(
 
 def _merge_local_with_default(logs: list[BackupLog]) -> list[BackupLog]:
     """Treat "local" and a node's default storage as one, if the newest evidence shows that."""
-    defaults = [log for log in logs if DEFAULT_TARGET in log.targets]
-    elsewhere = {log.task for log in defaults if log.has_begun_archive and not log.storage}
-    is_local_by_node = {
-        log.task.node: bool(log.storage)
-        for log in reversed(defaults)
-        if log.storage or log.task in elsewhere
-    }
+    nodes = find_nodes_with_local_default(logs)
     return [
         log._replace(targets=LOCAL_AS_DEFAULT)
-        if is_local_by_node.get(log.task.node)
-        and log.target in LOCAL_AS_DEFAULT
-        and log.task not in elsewhere
+        if log.task.node in nodes and log.target in LOCAL_AS_DEFAULT and not _is_elsewhere(log)
         else log
         for log in logs
     ]
+
+
+def find_nodes_with_local_default(logs: list[BackupLog]) -> set[str]:
+    """Return the nodes whose default storage is "local". `logs` must be newest first."""
+    is_local_by_node = {
+        log.task.node: bool(log.storage)
+        for log in reversed(logs)
+        if log.targets == LOCAL_AS_DEFAULT or _is_elsewhere(log)
+    }
+    return {node for node, is_local in is_local_by_node.items() if is_local}
+
+
+def _is_elsewhere(log: BackupLog) -> bool:
+    """Whether a log shows that the default storage was not "local"."""
+    return log.target == DEFAULT_TARGET and log.has_begun_archive
 
 
 def _fetch_latest_logs(

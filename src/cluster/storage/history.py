@@ -105,6 +105,15 @@ def fetch_history(reader: ClusterReader, storage: Storage, timeframe: str = "wee
     ]
 
 
+def fetch_measurement_before(
+    reader: ClusterReader, storage: Storage, time: float, timeframe: str
+) -> Measurement | None:
+    """Return the last RRD row that ended by a time, unless it is empty or shows another disk."""
+    rows = reader.fetch_list(build_history_endpoint(storage, timeframe))
+    end = max((row["time"] for row in rows if row["time"] <= time), default=None)
+    return next((row for row in fetch_history(reader, storage, timeframe) if row.time == end), None)
+
+
 def fetch_lost_disk(reader: ClusterReader, storage: Storage) -> LostDisk | None:
     """Return the disk that a storage on the root disk has left within the week, if any."""
     history = parse_history(reader.fetch(build_history_endpoint(storage)))

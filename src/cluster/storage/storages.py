@@ -87,6 +87,22 @@ def choose_endpoint(storage: Storage) -> StorageEndpoint:
     return replace(NODE_STORAGE, path=f"{NODE_STORAGE.path}?content={content}")
 
 
+def fetch_live_storage(reader: ClusterReader, storage: Storage, node: str) -> Storage | None:
+    """Return a storage with its available space, or None if it is inactive or that is unknown.
+
+    Only the nodes' own lists have that figure. If none of them has had the storage yet, `node` is
+    asked, and then the node that has reported the storage's size.
+    """
+    if storage.active is not None:
+        return storage if storage.active and storage.available is not None else None
+    for name in dict.fromkeys([node, storage.nodes[0]]):
+        if not reader.has_requested(NODE_STORAGE, name):
+            for row in reader.fetch_list(choose_endpoint(storage), name):
+                if row["storage"] == storage.storage and parse_bool(row.get("active")):
+                    return parse_storage(name, row)
+    return None
+
+
 def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:
     return [(node, storage.storage) for storage in storages for node in storage.nodes]
 

@@ -62,6 +62,12 @@ EXCLUDED_DISK_LINE = re.compile(r"INFO: exclud(?:e disk '(?!efi)|ing \w+ mount p
 COMPLETION_LINE = re.compile(
     r"INFO: (archive file size:|adding notes|marking backup|prune older)|ERROR: .* backup-end "
 )
+# `format_size` in VZDump.pm. A backup to a Backup Server has no such line.
+SIZE_LINE = re.compile(r"^INFO: archive file size: (\d{1,4}(?:\.\d\d)?)([KMGT])B$", re.MULTILINE)
+BYTES_BY_SIZE_PREFIX = {"K": 1024, "M": 1024**2, "G": 1024**3, "T": 1024**4}
+# It is logged wherever the retention is set, but not with keep-all or remove=0.
+RETENTION_LINE = "\nINFO: prune older backups with retention: "
+PROTECTION_LINE = "INFO: marking backup as protected"
 NO_SPACE_ERROR = re.compile("No space left on device|Disk quota exceeded")
 # The messages of the steps that write to the backup's target. Other steps can run out of space in
 # tmpdir, or on the storage of a snapshot or a fleecing image.
@@ -93,6 +99,9 @@ class BackupResult(NamedTuple):
     has_no_disks: bool = False  # the archive holds only a VM's configuration
     has_failed_to_stop: bool = False  # the guest was still running when its backup gave up
     full_target_error: str = ""  # the message that shows that the target had no room, if any
+    size: int | None = None  # of the archive, in bytes
+    had_retention: bool = False  # even if that removed nothing
+    is_protected: bool = False  # from pruning
 
     @property
     def archive_time(self) -> int:
@@ -282,8 +291,9 @@ def _parse_section_status(lines: list[str]) -> tuple[int, str]:
 
 
 def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
+    log = "\n".join(lines)
     # Excluded disks are logged twice if vzdump falls back to another mode.
-    excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall("\n".join(lines)))
+    excluded_disks = dict.fromkeys(EXCLUDED_DISK_LINE.findall(log))
     is_good = not status or any(map(COMPLETION_LINE.match, lines))
     return BackupResult(
         end_time,
@@ -291,13 +301,21 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         is_good=is_good,
         name=parse_text(_find_first(NAME_LINE, lines)) or "",
         excluded_disks=tuple(excluded_disks),
-        thaw_error=_parse_thaw_error("\n".join(lines)),
+        thaw_error=_parse_thaw_error(log),
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
         was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
         has_no_disks=NO_DISKS_LINE in lines,
         has_failed_to_stop=bool(GUEST_STOP_ERROR.match(status)),
         full_target_error="" if is_good else _parse_full_target_error(lines, status),
+        size=_parse_size(log),
+        had_retention=RETENTION_LINE in log,
+        is_protected=PROTECTION_LINE in lines,
     )
+
+
+def _parse_size(log: str) -> int | None:
+    match = SIZE_LINE.search(log)
+    return round(float(match[1]) * BYTES_BY_SIZE_PREFIX[match[2]]) if match else None
 
 
 def _parse_full_target_error(lines: list[str], status: str) -> str:

@@ -19,6 +19,7 @@ from ...models import Machine, PastUsage, Storage, UsageGrowth, share
 from ...text.formatting import (
     format_bytes,
     format_command_advice,
+    format_file_size,
     format_percent,
     pluralize,
 )
@@ -28,6 +29,8 @@ from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 
 NOTABLE_DIFFERENCE_RATIO = 0.01  # of a storage's size
+SAME_USAGE_RATIO = 0.001  # of its size; a change must be below both of these
+SAME_USAGE_BYTES = 1 << 30
 SAME_RATE_RATIO = 0.15  # a forecast states its rate if that is further from the measured one
 USAGE_TREND_TEXTS = {
     "steady": "usage was steady in the last week",
@@ -52,17 +55,34 @@ def format_usage_trend(storage: Storage) -> str:
 
 
 def _format_past_usage(past: PastUsage, storage: Storage) -> str:
-    """Example: usage was 76% a week ago and has ranged from 74% to 81% since."""
-    fullness = share(past.used, past.total)
-    text = f"usage was {format_percent(fullness)}"
-    if not math.isclose(past.total, storage.total or 0, rel_tol=NOTABLE_DIFFERENCE_RATIO):
-        text += f" ({format_bytes(past.total - past.used)} free)"
-    text += " a week ago" if past.days_ago == 7 else f" {pluralize(past.days_ago, 'day')} ago"
-    lower, higher = sorted([fullness, storage.fullness])
-    if max(lower - past.lowest, past.highest - higher) > NOTABLE_DIFFERENCE_RATIO:
-        lowest = format_percent(past.lowest)
-        text += f" and has ranged from {lowest} to {format_percent(past.highest)} since"
-    return text
+    """Example: usage is 42.0 GiB higher than a week ago and has ranged from 74% to 81% since."""
+    then = "a week ago" if past.days_ago == 7 else f"{pluralize(past.days_ago, 'day')} ago"
+    comparison = _compare_usage(past, storage)
+    usage_range = _format_range(past, storage)
+    if math.isclose(past.total, storage.total or 0, rel_tol=NOTABLE_DIFFERENCE_RATIO):
+        return f"usage is {comparison} {then}{usage_range}"
+    percent = format_percent(share(past.used, past.total))
+    free = format_bytes(past.total - past.used)
+    return (
+        f"usage was {percent} ({free} free) {then}{usage_range}, and the used space is "
+        f"{comparison} then"
+    )
+
+
+def _compare_usage(past: PastUsage, storage: Storage) -> str:
+    change = (storage.used or 0) - past.used
+    if abs(change) < min(SAME_USAGE_RATIO * (storage.total or 0), SAME_USAGE_BYTES):
+        return "about the same as"
+    return f"{format_file_size(abs(change))} {'higher' if change > 0 else 'lower'} than"
+
+
+def _format_range(past: PastUsage, storage: Storage) -> str:
+    """Give the range since then, with a leading space, if it goes beyond both ends."""
+    lower, higher = sorted([share(past.used, past.total), storage.fullness])
+    if max(lower - past.lowest, past.highest - higher) <= NOTABLE_DIFFERENCE_RATIO:
+        return ""
+    lowest, highest = format_percent(past.lowest), format_percent(past.highest)
+    return f" and has ranged from {lowest} to {highest} since"
 
 
 def format_forecast(storage: Storage) -> str:

@@ -264,7 +264,8 @@ def test_a_backup_that_began_between_the_schedulers_runs_is_not_a_job(replay):
 )
 def test_the_last_good_backup_is_found(replay, state, name, time, storage):
     (line,) = find_lines(replay(state, tool="list_machines", name=name), "Machines", "Last backup")
-    assert f"Last backup: {time} (" in line
+    size = "24.0 MiB, " if storage == "usb" else ""  # a Backup Server logs none
+    assert f"Last backup: {size}{time} (" in line
     assert line.endswith(f' ago) to "{storage}"')
 
 

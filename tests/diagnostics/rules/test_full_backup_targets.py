@@ -18,7 +18,7 @@ from tests.support.scenarios import NOW as CLUSTER_NOW
 from tests.support.scenarios import healthy_scenario
 from tests.support.shared_pools import replay_pools
 from tests.support.storage_series import GIB, NOW, STATE, find_storage, set_history
-from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task, forget_backups
 from tests.support.transcripts import run_scenario
 
 NO_SPACE = "No space left on device"
@@ -28,12 +28,6 @@ FULL_TARGET = f"{ZSTD_ERROR} \n{BROKEN_PIPE}"
 RSYNC_ERROR = f'rsync: [receiver] write failed on "{{}}/bin/busybox": {NO_SPACE} (28)'
 LAST_NIGHT = NOW - 8 * HOUR
 TASKS = "/nodes/pve/tasks?source=all"
-
-
-def forget_backups(recorded):
-    for path in list(recorded["before"]):
-        if "/tasks" in path or path.startswith("/cluster/backup"):
-            del recorded["before"][path]
 
 
 def add_job(due=LAST_NIGHT, storage="usb", vmid="200,201", **options):

@@ -150,7 +150,7 @@ def test_separate_zfs_pools_with_equal_free_space_are_not_shown_as_sharing_it(
     [
         ([92] * 7, "steady", "usage was steady in the last week"),
         ([99] * 3 + [92] * 4, "falling", "usage is falling"),
-        ([50] * 2 + [92] * 5, "irregular", "usage was 50% 6 days ago"),
+        ([50] * 2 + [92] * 5, "irregular", "usage is 42.0 GiB higher than 6 days ago"),
         ([92], "unknown", "usage trend is unknown"),
         ([], "unknown", "usage trend is unknown"),
     ],

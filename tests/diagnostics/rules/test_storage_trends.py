@@ -122,7 +122,7 @@ def test_the_overview_reads_the_month_only_for_a_finding(monkeypatch, daily_grow
 
 def test_a_single_jump_has_the_usage_of_a_week_ago(list_storage):
     answer = list_storage(lambda age: 76 if age > 2 * DAY else 87)
-    assert "free, usage was 76% a week ago; for" in find_row(answer)
+    assert "free, usage is 11.0 GiB higher than a week ago; for" in find_row(answer)
     assert find_storage(answer, "local-lvm")["past_usage"] == {
         "days_ago": 7,
         "used": 76 * GIB,
@@ -132,11 +132,13 @@ def test_a_single_jump_has_the_usage_of_a_week_ago(list_storage):
     }
 
 
-@pytest.mark.parametrize(("last_week", "now"), [(80, 84), (84, 84)])
-def test_a_moving_usage_has_its_range(list_storage, last_week, now):
-    usages = [now, now, 80, 87, 80, 87, last_week, last_week]
+@pytest.mark.parametrize(
+    ("last_week", "change"), [(80, "4.0 GiB higher than"), (84, "about the same as")]
+)
+def test_a_moving_usage_has_its_range(list_storage, last_week, change):
+    usages = [84, 84, 80, 87, 80, 87, last_week, last_week]
     row = find_row(list_storage(lambda age: usages[min(age // DAY, 7)]))
-    assert f"usage was {last_week}% a week ago and has ranged from 80% to 87% since" in row
+    assert f"usage is {change} a week ago and has ranged from 80% to 87% since" in row
 
 
 def test_a_backup_before_the_pruning_is_steady(list_storage):
@@ -154,6 +156,7 @@ def test_a_share_whose_size_keeps_shrinking_has_a_date(list_storage):
 def test_a_share_whose_size_has_shrunk_once_is_not_steady(list_storage):
     answer = list_storage(lambda _: 700, size_at=lambda age: 1210 if age > 3 * DAY else 790)
     assert "90.0 GiB free, usage was 58% (510.0 GiB free) a week ago" in find_row(answer)
+    assert ", and the used space is about the same as then;" in find_row(answer)
     assert find_storage(answer, "local-lvm")["usage_trend"] == "irregular"
 
 
@@ -166,7 +169,7 @@ def test_an_enlarged_storage_is_still_steady(list_storage):
     ("nights", "text"),
     [
         (0, "usage is falling"),
-        (2, "usage was 95% a week ago and has ranged from 54% to 95% since"),
+        (2, "usage is 25.0 GiB lower than a week ago and has ranged from 54% to 95% since"),
         (5, "full in about 3 days"),
     ],
 )
@@ -178,11 +181,20 @@ def test_usage_is_falling_only_if_it_has_not_grown_since(list_storage, nights, t
 
 
 @pytest.mark.parametrize(
+    ("size", "change", "text"),
+    [(100, 0.09, "about the same"), (10_000, 0.9, "about the same"), (10_000, 2, "2.0 GiB higher")],
+)
+def test_a_change_counts_from_a_thousandth_or_one_gib(list_storage, size, change, text):
+    answer = list_storage(lambda age: 10 + change * (age < 3 * DAY), size_at=lambda _: size)
+    assert f"usage is {text}" in find_row(answer)
+
+
+@pytest.mark.parametrize(
     ("used_at", "text"),
     [
-        (lambda _: 10, "usage was 10% a week ago;"),
-        (lambda age: 1.2 if age < 3 * DAY else 0.4, "usage was 0% a week ago;"),
-        (lambda age: 30 if age < 3 * DAY else 10, "usage was 10% a week ago;"),
+        (lambda _: 10, "usage is about the same as a week ago;"),
+        (lambda age: 1.2 if age < 3 * DAY else 0.4, "usage is 819.2 MiB higher than a week ago;"),
+        (lambda age: 30 if age < 3 * DAY else 10, "usage is 20.0 GiB higher than a week ago;"),
     ],
     ids=["level", "small and tripled", "one copy"],
 )

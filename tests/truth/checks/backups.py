@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind
+from tests.truth.cluster.backups import ARCHIVE_MIB
 from tests.truth.cluster.history import DAY, MINUTE, ROOT, Fact, Guest, Span, Verb, format_time
 
 
@@ -150,6 +151,17 @@ def check_machine_tallies(case: Case) -> Iterator[Fault]:
             ]
             if not any(stated <= count <= stated + unknown for count in counts):
                 yield Fault(f"the last backup of {counts[0]} machines failed", text, span)
+
+
+def check_backup_sizes(case: Case) -> Iterator[Fault]:
+    """Check that the total has one archive of each machine that it counts, and of no other."""
+    for text in case.sentences:
+        if stated := phrases.BACKUP_SIZES.search(text):
+            count = int(stated["some"] or stated["all"] or 1)
+            known = sum(bool(_list_backups(case, guest, True)) for guest in case.history.guests)
+            if count > known or float(stated["mib"]) != count * ARCHIVE_MIB:
+                reason = f"{known} machines have an archive of {ARCHIVE_MIB} MiB"
+                yield Fault(reason, text, case.last_day)
 
 
 def check_failed_runs(case: Case) -> Iterator[Fault]:

@@ -152,6 +152,10 @@ FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
+BACKUP_SIZES = re.compile(
+    r"[Tt]he latest (?:known )?backups? of (?:(?P<some>\d+) of the \d+|the (?P<all>\d+)|.*?) "
+    r"(?:machines )?took (?P<mib>[\d.]+) MiB"
+)
 NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in the latest logs")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 KNOWN_OLDER_BACKUP = re.compile(r"A backup (?:under the ID )?of .* was made [^.]*")
@@ -195,7 +199,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
-    LONGEST_GAP,
+    *(LONGEST_GAP, BACKUP_SIZES),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,

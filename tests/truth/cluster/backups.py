@@ -16,6 +16,7 @@ from tests.truth.cluster.history import (
 from tests.truth.cluster.simulation import Simulation
 
 STORAGE = "backup"
+ARCHIVE_MIB = 31
 FAILURE_PROBABILITY = 0.06  # of one guest's backup
 GUEST_ERROR = "zstd --threads=1 failed - wrong exit status 70"
 JOB_ERROR = "unable to find command 'lvcreate'"
@@ -167,7 +168,7 @@ def _end_guest(sim: Simulation, task: Task, mode: str, began: int, was_stopped: 
         process.end = min(process.end, sim.time)
     succeeded, seconds = not sim.chance(FAILURE_PROBABILITY), sim.time - began
     if succeeded:
-        task.log.append("INFO: archive file size: 31MB")
+        task.log.append(f"INFO: archive file size: {ARCHIVE_MIB}MB")
     if was_stopped and guest.kind == "lxc":
         sim.begin_run(guest)
         task.log += ["INFO: restarting vm", f"INFO: guest is online again after {seconds} seconds"]

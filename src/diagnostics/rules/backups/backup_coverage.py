@@ -6,12 +6,7 @@ and still ends with OK (`get_included_guests` in VZDump.pm).
 
 from collections.abc import Iterator, Sequence
 
-from ....cluster.backups.backups import (
-    BACKUP_JOBS,
-    BackupJob,
-    job_lists_machine,
-    probe_no_enabled_job,
-)
+from ....cluster.backups.backups import BackupJob, job_lists_machine
 from ....cluster.history.lifetimes import has_left_node_since
 from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Machine
@@ -20,23 +15,11 @@ from ....text.names import format_names_or_ids, join_machine_names
 from ....text.sanitize import sanitize
 from ..base import Finding, Severity
 
-NO_JOB = "Proxmox has no enabled backup job. Backups by other software cannot be seen here."
-
 
 def check_backup_coverage(
     history: TaskHistory, jobs: list[BackupJob], machines: list[Machine]
 ) -> Iterator[Finding]:
-    if machines and probe_no_enabled_job(history.reader):
-        yield Finding(Severity.NOTICE, NO_JOB)
-    elif not history.reader.fetch_error(BACKUP_JOBS):
-        yield from _check_uncovered_machines(
-            history, [job for job in jobs if job.enabled], machines
-        )
-
-
-def _check_uncovered_machines(
-    history: TaskHistory, jobs: list[BackupJob], machines: list[Machine]
-) -> Iterator[Finding]:
+    """`jobs` are all enabled jobs."""
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     uncovered = [machine for machine in machines if machine.vm_id not in covered_ids]
     groups = group_by(uncovered, lambda machine: _find_listing_jobs(jobs, machine))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import BackupJob
+from ....cluster.backups.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
 from ....cluster.backups.included_volumes import (
     ExcludedVolume,
     build_included_volumes_endpoint,
@@ -11,8 +11,9 @@ from ....cluster.backups.included_volumes import (
 )
 from ....cluster.storage.storages import fetch_disabled_storage_names
 from ....cluster.tasks.backup_targets import get_storage_name
+from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine, ProxmoxError
-from ....text.formatting import group_by, inflect, join_truncated
+from ....text.formatting import group_by, inflect, join_present, join_truncated
 from ....text.sanitize import quote
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
@@ -21,24 +22,41 @@ from ..base import Finding, RuleContext, Severity
 from .backup_coverage import check_backup_coverage
 from .backup_exclusions import explain_exclusions
 from .backup_outcomes import BackupOutcome
+from .unscheduled_backups import explain_old_backups
+
+NO_JOB = "Proxmox has no enabled backup job"
+OTHER_SOFTWARE_NOTE = "Backups by other software cannot be seen here."
 
 
 def check_backup_jobs(
     context: RuleContext,
     jobs: list[BackupJob],
     machines: list[Machine],
+    logs: list[BackupLog],
     outcomes: list[BackupOutcome],
 ) -> Iterator[Finding]:
     relevant_jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     enabled_jobs = [job for job in relevant_jobs if job.enabled]
-    yield from _check_job_storages(context.reader, enabled_jobs, outcomes)
-    if disabled := [job.name for job in relevant_jobs if not job.enabled]:
-        noun = inflect(disabled, "job", "jobs")
-        verb = inflect(disabled, "is", "are")
-        text = f"Backup {noun} {join_truncated(disabled)} {verb} disabled."
+    disabled_jobs = [job for job in relevant_jobs if not job.enabled]
+    history = context.fetch_history()
+    if machines and probe_no_enabled_job(context.reader):
+        problem = join_present(NO_JOB, _describe_disabled(disabled_jobs), separator=": ")
+        dates = context.is_cluster_wide and explain_old_backups(history, machines, logs)
+        text = join_present(f"{problem}.", dates, OTHER_SOFTWARE_NOTE, separator=" ")
         yield Finding(Severity.NOTICE, text)
-    yield from check_backup_coverage(context.fetch_history(), jobs, machines)
+        return
+    yield from _check_job_storages(context.reader, enabled_jobs, outcomes)
+    if disabled_jobs:
+        noun = inflect(disabled_jobs, "job", "jobs")
+        yield Finding(Severity.NOTICE, f"Backup {noun} {_describe_disabled(disabled_jobs)}.")
+    if not context.reader.fetch_error(BACKUP_JOBS):
+        yield from check_backup_coverage(history, [job for job in jobs if job.enabled], machines)
     yield from _check_job_contents(context, enabled_jobs)
+
+
+def _describe_disabled(jobs: list[BackupJob]) -> str:
+    names = join_truncated(job.name for job in jobs)
+    return names and f"{names} {inflect(jobs, 'is', 'are')} disabled"
 
 
 def _check_job_storages(

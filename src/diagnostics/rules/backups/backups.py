@@ -4,13 +4,12 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from ....cluster.backups.archives import fetch_backup_storages
 from ....cluster.backups.backups import (
     BACKUP_JOBS,
     DueBackups,
     fetch_backup_jobs,
     find_due_backups,
-    find_last_good_backup,
-    get_backup_results,
     probe_backup_covered,
 )
 from ....cluster.backups.runs import find_blocking_backup
@@ -20,7 +19,6 @@ from ....cluster.tasks.backup_targets import format_target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....cluster.tasks.vzdump_log import BackupLog
-from ....models import Machine
 from ....text.formatting import group_by, inflect, join_truncated, pluralize
 from ....text.names import format_names_or_count
 from ....text.sanitize import quote
@@ -38,12 +36,15 @@ from .backup_outcomes import (
     find_failed_task_logs,
     format_common_target,
 )
+from .backup_sizes import check_backup_sizes
 from .empty_backups import check_empty_backups
 from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
+from .next_backups import check_next_backups
 from .notifications import check_notifications
 from .running_backups import check_running_backups
+from .unscheduled_backups import check_unscheduled_backups
 
 SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
 LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
@@ -89,11 +90,17 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     yield from check_empty_backups(context, logs)
     yield from check_failed_thaws(context, logs)
     if not due:
-        yield from _check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
-    yield from check_backup_jobs(context, jobs, machines, outcomes)
+        yield from check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
+    yield from check_backup_jobs(context, jobs, machines, logs, outcomes)
     if context.is_cluster_wide:
         yield from check_notifications(logs)
         yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
+    storages = fetch_backup_storages(
+        context.reader, jobs, logs, context.online, context.storage_endpoint
+    )
+    if context.is_cluster_wide:
+        yield from check_backup_sizes(history, logs, storages)
+    yield from check_next_backups(history, due, logs, storages)
 
 
 def _check_last_backups(
@@ -242,30 +249,6 @@ def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool)
     if outcome.is_problem:
         return "missed" if outcome.was_missed else "failed"
     return "not backed up yet"
-
-
-def _check_unscheduled_backups(
-    machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
-) -> Iterator[Finding]:
-    """Report how many machines have a backup from the last week, although no job covers them.
-
-    For example, a script may run vzdump directly.
-    """
-    end_times = []
-    without_backup = []
-    for machine in machines:
-        end_time = find_last_good_backup(get_backup_results(logs, machine.vm_id)).archive_time
-        if end_time and end_time > times.now - 7 * DAY:
-            end_times.append(end_time)
-        else:
-            without_backup.append(machine.short)
-    if end_times:
-        count = f"{len(end_times)} of {pluralize(len(machines), 'machine')}"
-        verb = inflect(end_times, "was", "were")
-        text = f"{count} {verb} backed up in the last week, {times.format_when(*end_times)}."
-        if without_backup:
-            text += f" No recent backup is known for {join_truncated(without_backup)}."
-        yield Finding(Severity.OK, text)
 
 
 BACKUP_ENDPOINTS = (PERMISSIONS, BACKUP_JOBS, CLUSTER_TASKS, NODE_TASKS)

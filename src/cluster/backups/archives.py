@@ -1,0 +1,100 @@
+"""The archives that the enabled jobs' guests have on each storage, according to the backup logs.
+
+Only the logs that the call reads anyway are used. A backup to a Backup Server has no archive. A
+guest that has left a node has none on a local storage until its first backup on the new node.
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from ...models import Machine, Storage
+from ...text.formatting import group_by
+from ...transport.reader import ClusterReader
+from ...transport.storage_config import DEFAULT_STORAGE
+from ..storage.storages import StorageEndpoint, fetch_merged_storages, list_node_storages
+from ..tasks.backup_targets import DEFAULT_TARGET, get_storage_name
+from ..tasks.task_lists import TaskHistory
+from ..tasks.vzdump_log import BackupLog, BackupResult
+from .backups import BackupJob, BackupJobRow
+from .search import find_nodes_with_local_default, find_start_of_backup_record
+
+
+class Archive(NamedTuple):
+    """The file of a machine's good backup. `size` is in bytes."""
+
+    machine: Machine
+    size: int
+    result: BackupResult
+    log: BackupLog
+
+
+class Guest(NamedTuple):
+    """A machine, its enabled jobs for one storage, and its known archives there, newest first."""
+
+    machine: Machine
+    jobs: list[BackupJobRow]
+    archives: list[Archive]
+
+
+Guests = dict[tuple[int, str], Guest]  # by vm_id and storage
+
+
+class BackupStorage(NamedTuple):
+    """A shared storage, or a local one on one node, and the guests that jobs back up to it."""
+
+    storage: Storage
+    guests: list[Guest]
+
+
+def fetch_backup_storages(
+    reader: ClusterReader,
+    jobs: list[BackupJob],
+    logs: list[BackupLog],
+    nodes: list[str],
+    endpoint: StorageEndpoint,
+) -> list[BackupStorage]:
+    """Return the storages that have a known archive. `endpoint` is requested from the `nodes`."""
+    guests = _index_guests(jobs, find_nodes_with_local_default(logs))
+    if not guests:
+        return []
+    storages = fetch_merged_storages(reader, nodes, endpoint)
+    _add_archives(guests, logs, shared={storage.storage for storage in storages if storage.shared})
+    guests_by_location = group_by(guests, lambda key: (guests[key].machine.node, key[1]))
+    backup_storages = []
+    for storage in storages:
+        locations = set(list_node_storages([storage]))
+        keys = sorted(key for place in locations for key in guests_by_location.get(place, ()))
+        if any(guests[key].archives for key in keys):
+            backup_storages.append(BackupStorage(storage, [guests[key] for key in keys]))
+    return backup_storages
+
+
+def _index_guests(jobs: list[BackupJob], nodes_with_local_default: set[str]) -> Guests:
+    guests: Guests = {}
+    for job in jobs:
+        for machine in job.machines if job.enabled else ():
+            is_local = job.target == DEFAULT_TARGET and machine.node in nodes_with_local_default
+            storage = DEFAULT_STORAGE if is_local else get_storage_name(job.target)
+            guests.setdefault((machine.vm_id, storage), Guest(machine, [], [])).jobs.append(job.row)
+    return guests
+
+
+def _add_archives(guests: Guests, logs: list[BackupLog], shared: set[str]) -> None:
+    for log in logs:
+        storage = log.storage
+        for vm_id, result in log.results.items():
+            guest = guests.get((vm_id, storage))
+            if not guest or result.size is None:
+                continue
+            if storage in shared or log.task.node == guest.machine.node:
+                guest.archives.append(Archive(guest.machine, result.size, result, log))
+
+
+def has_all_later_logs(
+    history: TaskHistory, logs: list[BackupLog], archives: Iterable[Archive]
+) -> bool:
+    """Whether `logs` would show every backup of the same machines after these archives."""
+    return all(
+        find_start_of_backup_record(history, logs, archive.machine, archive.result.end_time) == 0
+        for archive in archives
+    )

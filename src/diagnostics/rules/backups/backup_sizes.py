@@ -1,0 +1,44 @@
+"""Give the size of the latest backups on each storage."""
+
+from collections.abc import Iterator
+
+from ....cluster.backups.archives import BackupStorage, has_all_later_logs
+from ....cluster.tasks.task_lists import TaskHistory
+from ....cluster.tasks.vzdump_log import BackupLog
+from ....text.formatting import format_bytes, format_file_size, pluralize
+from ....text.names import format_storage_location
+from ..base import Finding, Severity
+
+MAX_LARGEST_BACKUPS = 3
+
+
+def check_backup_sizes(
+    history: TaskHistory, logs: list[BackupLog], backup_storages: list[BackupStorage]
+) -> Iterator[Finding]:
+    for backup_storage in backup_storages:
+        yield Finding(Severity.OK, _describe_sizes(history, logs, backup_storage))
+
+
+def _describe_sizes(
+    history: TaskHistory, logs: list[BackupLog], backup_storage: BackupStorage
+) -> str:
+    storage, guests = backup_storage
+    archives = [guest.archives[0] for guest in guests if guest.archives]
+    latest = "latest" if has_all_later_logs(history, logs, archives) else "latest known"
+    total = format_file_size(sum(archive.size for archive in archives))
+    predicate = f"took {total} on {format_storage_location(storage)}"
+    if storage.total and storage.available is not None:
+        predicate += f", which has {format_bytes(storage.available)} free"
+    predicate += ". Older backups can take further space."
+    machines = f"the {pluralize(len(guests), 'machine')}"
+    if len(archives) == 1:
+        others = f" (1 of {machines})" if len(guests) > 1 else ""
+        return f"The {latest} backup of {archives[0].machine.short}{others} {predicate}"
+    if len(archives) < len(guests):
+        machines = f"{len(archives):,} of {machines}"
+    archives.sort(key=lambda archive: -archive.size)
+    largest = ", ".join(
+        f"{archive.machine.short} {format_file_size(archive.size)}"
+        for archive in archives[:MAX_LARGEST_BACKUPS]
+    )
+    return f"Together, the {latest} backups of {machines} {predicate} Largest: {largest}."

@@ -1,0 +1,285 @@
+"""Test the sizes of backups, and the finding that the next ones will not fit."""
+
+import pytest
+
+from tests.support.faults import delay_response
+from tests.support.overrides import set_response, set_row, set_storage
+from tests.support.periods import build_recorded_call, list_section
+from tests.support.storage_series import GIB, NOW, STATE, STEPS, set_history, set_month
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, forget_backups
+from tests.support.transcripts import run_scenario
+
+LAST_NIGHT = NOW - 8 * HOUR
+RETENTION = "INFO: prune older backups with retention: keep-last=2"
+PROTECTION = "INFO: marking backup as protected"
+NO_ROOM = "zstd: error 70 : Write error : cannot write block : No space left on device\nfailed"
+WEEK_PATH = "/nodes/pve/storage/usb/rrddata?timeframe=week"
+LOOKUP = {"tool": "list_machines", "name": "101"}
+WARNING = (
+    'WARNING: The next backup of VM 101 (db) will probably not fit on storage "usb" on pve, unless '
+    "there is less data now: the last took 223.0 GiB, and 212.0 GiB is free. A new backup must fit "
+    "before old ones are pruned. Add or free space, but keep each machine's latest backup."
+)
+
+
+def add_job(due=LAST_NIGHT, storage="usb", vmid="100,101,200", **options):
+    job = add_backup_job(due, storage=storage, vmid=vmid, **options)
+    return lambda recorded: (job(recorded), remove_added_storage_rows(recorded))
+
+
+def remove_added_storage_rows(recorded):
+    rows = recorded["before"]["/cluster/resources"]["data"]
+    rows[:] = [row for row in rows if row.get("node") != "pve1"]
+
+
+def back_up(sizes=None, time=LAST_NIGHT, storage="usb", lines=(RETENTION,), **options):
+    """Add a backup task. `sizes` are in GiB by machine ID, and None logs no size."""
+    sizes = sizes or {100: 100, 101: 223, 200: 2}
+    steps = {
+        vm_id: [f"INFO: archive file size: {size:.2f}GB", *lines]
+        for vm_id, size in sizes.items()
+        if size
+    }
+    command = " ".join(map(str, sizes)) + (f" --storage {storage}" if storage else "")
+    return add_backup_task(time, *sizes, node="pve", options=command, steps=steps, **options)
+
+
+def leave_free(free, before=450, since=LAST_NIGHT, name="usb", **options):
+    """Give a storage of 1,000 GiB its free space now, and that before a time."""
+    return set_history(name, build_figures(free, before, since), **options)
+
+
+def build_figures(free, before, since):
+    return lambda age: (1000, 1000 - (before if NOW - age <= since else free))
+
+
+def list_findings(answer):
+    return [line for line in list_section(answer, "Problems") if "The next backup" in line]
+
+
+def list_sizes(answer):
+    return [line for line in list_section(answer, "Backups") if " took " in line]
+
+
+NIGHTLY = (add_job(), back_up())
+TOO_FULL = leave_free(212)
+UNPRUNED = back_up({100: 150, 101: 160, 200: 2}, lines=())
+
+
+@pytest.fixture
+def run(monkeypatch):
+    def run(*overrides, tool="list_infrastructure", **arguments):
+        call = build_recorded_call(STATE, -1, forget_backups, *overrides, tool=tool, **arguments)
+        answer, replay = run_scenario(call, monkeypatch)
+        return answer, replay.source_by_path.keys()
+
+    return run
+
+
+def test_the_overview_has_the_sizes_and_the_free_space(run):
+    answer, _ = run(*NIGHTLY, *leave_free(600, reserve=50))
+    (line,) = list_sizes(answer)
+    assert line == (
+        'Together, the latest backups of the 3 machines took 325.0 GiB on storage "usb" on pve, '
+        "which has 550.0 GiB free. Older backups can take further space. Largest: VM 101 (db) "
+        "223.0 GiB, VM 100 (web) 100.0 GiB, CT 200 (dns) 2.0 GiB."
+    )
+    assert line in answer.data["good_news"]
+
+
+@pytest.mark.parametrize(
+    ("overrides", "expected"),
+    [
+        ([add_job(), back_up({100: 1, 101: 2})], "backups of 2 of the 3 machines took 3.0 GiB"),
+        ([add_job(vmid="100,101"), back_up()], "backups of the 2 machines took 323.0 GiB"),
+        ([add_job(vmid="100"), back_up()], "The latest backup of VM 100 (web) took 100.0 GiB on"),
+        ([add_job(), back_up({100: 1})], "of VM 100 (web) (1 of the 3 machines) took 1.0 GiB"),
+        ([add_job(storage="nas"), back_up(storage="nas")], 'on storage "nas", which has'),
+        ([*NIGHTLY, add_job(id="other", schedule="20:00")], "of the 3 machines took 325.0 GiB"),
+        ([*NIGHTLY, back_up({101: 23}, NOW - HOUR, by="user", id="101")], "took 125.0 GiB"),
+        (
+            [
+                *NIGHTLY,
+                back_up(time=NOW - HOUR),
+                set_response(
+                    f"/nodes/pve/tasks/UPID:pve:{NOW - HOUR}:vzdump::root@pam:/log", status=500
+                ),
+            ],
+            "the latest known backups",
+        ),
+        (
+            [
+                add_job(storage=""),
+                back_up(storage="", lines=["INFO: creating vzdump archive '/var/lib/vz/dump/a'"]),
+            ],
+            'took 325.0 GiB on storage "local" on pve',
+        ),
+    ],
+    ids=[
+        "missing",
+        "not in a job",
+        "one",
+        "one known",
+        "shared",
+        "two jobs",
+        "manual",
+        "unread",
+        "default",
+    ],
+)
+def test_the_line_says_what_it_counts(run, overrides, expected):
+    (line,) = list_sizes(run(*overrides)[0])
+    assert expected in line
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [[add_job(), back_up({100: None})], [add_job(enabled=0), back_up()]],
+    ids=["Backup Server", "disabled job"],
+)
+def test_there_is_no_line_without_a_size_or_a_job(run, overrides):
+    assert not list_sizes(run(*overrides)[0])
+
+
+@pytest.mark.parametrize(
+    ("logged", "size", "text"),
+    [("0KB", 0, "0 KiB"), ("145MB", 145 << 20, "145.0 MiB"), ("1.50TB", 1536 * GIB, "1.5 TiB")],
+)
+def test_a_machines_last_backup_has_its_size(run, logged, size, text):
+    steps = {101: [f"INFO: archive file size: {logged}"]}
+    answer, _ = run(add_job(), add_backup_task(LAST_NIGHT, 101, node="pve", steps=steps), **LOOKUP)
+    assert answer.data["machines"][0]["last_backup_size"] == size
+    assert f'Last backup: {text}, 13:11 (8 h ago) to "nas"' in answer.text
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("call", [{}, LOOKUP], ids=["overview", "lookup"])
+def test_less_free_space_than_the_largest_archive_is_a_warning(run, call, step):
+    assert list_findings(run(*NIGHTLY, *leave_free(212, step=step), **call)[0]) == [WARNING]
+
+
+@pytest.mark.parametrize("call", [{}, LOOKUP], ids=["overview", "lookup"])
+@pytest.mark.parametrize(
+    ("space", "figures"),
+    [
+        (leave_free(260), "260.0 GiB is free. A new backup"),
+        (leave_free(270, reserve=50), "220.0 GiB is free. Another 50.0 GiB appears to be reserved"),
+    ],
+    ids=["narrow", "reserve"],
+)
+def test_a_narrow_fit_is_a_notice(run, space, figures, call):
+    (finding,) = list_findings(run(*NIGHTLY, *space, **call)[0])
+    assert finding.startswith(
+        'NOTICE: The next backup of VM 101 (db) may not fit on storage "usb" on pve: the last took '
+        f"223.0 GiB, and {figures}"
+    )
+
+
+def test_a_scheduled_archive_wins_over_a_later_manual_one(run):
+    manual = back_up({101: 5}, NOW - HOUR, by="user", id="101")
+    (finding,) = list_findings(run(*NIGHTLY, manual, *TOO_FULL)[0])
+    assert "the last scheduled one took 223.0 GiB" in finding
+
+
+def test_a_manual_archive_counts_if_there_is_no_other(run):
+    assert list_findings(run(add_job(), back_up(by="user"), *TOO_FULL)[0]) == [WARNING]
+
+
+def set_retention(retention):
+    return set_row("/storage", "storage", "usb", **{"prune-backups": retention})
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [
+        [add_job(), UNPRUNED],
+        [add_job(), UNPRUNED, set_retention("keep-all=1")],
+        [add_job(remove=0), UNPRUNED, set_retention("keep-last=2")],
+        [
+            add_job(protected=1),
+            back_up({100: 150, 101: 160, 200: 2}, lines=[PROTECTION, RETENTION]),
+        ],
+    ],
+    ids=["no retention", "keep-all", "the job's setting wins", "protected"],
+)
+def test_archives_that_are_never_pruned_add_up(run, overrides):
+    (finding,) = list_findings(run(*overrides, *TOO_FULL)[0])
+    assert finding.startswith(
+        'WARNING: The next backups of 3 machines will probably not fit on storage "usb" on pve, '
+        "unless there is less data now: the last took 312.0 GiB together, and 212.0 GiB is free. "
+        "Proxmox does not prune these machines' old backups"
+    )
+
+
+PRUNING_JOB = {"id": "weekly", "schedule": "20:00", "prune-backups": {"keep-last": "2"}}
+QUIET_STATES = {
+    "enough room": [*NIGHTLY, *leave_free(270)],
+    "under half full": [add_job(), back_up({101: 600}), *leave_free(510, before=900)],
+    "98% full": [*NIGHTLY, *leave_free(20)],
+    "no size": [*NIGHTLY, *TOO_FULL, set_storage("usb", total=0, used=0, avail=0)],
+    "inactive": [*NIGHTLY, *TOO_FULL, set_storage("usb", active=0)],
+    "it fitted without room": [*NIGHTLY, *leave_free(212, before=212)],
+    "no history": [*NIGHTLY, *TOO_FULL, set_response(WEEK_PATH, [])],
+    "an unplugged disk": [
+        *NIGHTLY,
+        *set_history("usb", lambda age: (1000, 100) if age > 4 * HOUR else (29.4, 20)),
+    ],
+    "a running backup": [
+        *NIGHTLY,
+        *TOO_FULL,
+        back_up(
+            {100: 100}, NOW - 600, status="RUNNING", endtime=None, end=("INFO: status = running",)
+        ),
+    ],
+    "just after a backup": [*NIGHTLY, *TOO_FULL, back_up({100: 100}, NOW - 150, id="100")],
+    "a backup had no room": [add_job(), back_up(_100=NO_ROOM), *TOO_FULL],
+    "a retention in the log": [add_job(), back_up({100: 150, 101: 160}), *TOO_FULL],
+    "a retention on the storage": [add_job(), UNPRUNED, set_retention("keep-last=2"), *TOO_FULL],
+    "a retention in another job": [add_job(), add_job(**PRUNING_JOB), UNPRUNED, *TOO_FULL],
+    "an unread retention": [add_job(), UNPRUNED, set_response("/storage", status=500), *TOO_FULL],
+    "manual backups": [add_job(), back_up({100: 150, 101: 160}, lines=(), by="user"), *TOO_FULL],
+    "another job protects": [
+        add_job(),
+        add_job(id="monthly", schedule="20:00", protected=1),
+        back_up({100: 150, 101: 160}),
+        *TOO_FULL,
+    ],
+}
+
+
+@pytest.mark.parametrize("state", QUIET_STATES)
+def test_these_states_get_no_finding(run, state):
+    assert not list_findings(run(*QUIET_STATES[state])[0])
+
+
+@pytest.mark.parametrize(
+    "other",
+    [back_up({100: 100}, NOW - 200, id="100"), back_up({100: 1}, NOW - 70, "nas", id="100")],
+    ids=["over two minutes ago", "to another storage"],
+)
+def test_another_backup_does_not_end_the_warning(run, other):
+    assert list_findings(run(*NIGHTLY, other, *TOO_FULL)[0]) == [WARNING]
+
+
+def test_an_old_run_is_compared_with_the_months_history(run):
+    due = NOW - 10 * DAY
+    month = set_month("usb", build_figures(212, 450, due), STEPS[1])
+    job = add_job(due, every=30 * DAY)
+    answer, _ = run(job, back_up(time=due), *leave_free(212, since=due), month)
+    assert list_findings(answer) == [WARNING]
+
+
+def test_a_late_history_is_listed_as_not_checked(run):
+    answer, _ = run(*NIGHTLY, *TOO_FULL, delay_response(WEEK_PATH, 20), **LOOKUP)
+    assert "whether the next backups fit" in " ".join(list_section(answer, "Not checked"))
+
+
+def test_a_lookup_sends_no_further_request_if_its_own_archive_fits(run):
+    lookup = LOOKUP | {"name": "100"}
+    answer, paths = run(*NIGHTLY, *TOO_FULL, **lookup)
+    assert not list_findings(answer)
+    assert paths == run(add_job(), back_up({100: None, 101: None}), *TOO_FULL, **lookup)[1]
+
+
+def test_list_storage_has_no_such_finding(run):
+    assert not list_findings(run(*NIGHTLY, *TOO_FULL, tool="list_storage")[0])
