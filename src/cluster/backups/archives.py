@@ -1,10 +1,12 @@
 """The archives that the enabled jobs' guests have on each storage, according to the backup logs.
 
 Only the logs that the call reads anyway are used. A backup to a Backup Server has no archive. A
-guest that has left a node has none on a local storage until its first backup on the new node.
+guest that has left a node has none on a local storage until its first backup on the new node. A job
+without a storage counts only if its logs prove that it writes to "local".
 """
 
 from collections.abc import Iterable
+from functools import partial
 from typing import NamedTuple
 
 from ...models import Machine, Storage
@@ -15,7 +17,7 @@ from ..storage.storages import StorageEndpoint, fetch_merged_storages, list_node
 from ..tasks.backup_targets import DEFAULT_TARGET, get_storage_name
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult
-from .backups import BackupJob, BackupJobRow
+from .backups import BackupJobRow, fetch_enabled_jobs, get_job_target, job_includes_machine
 from .search import find_nodes_with_local_default, find_start_of_backup_record
 
 
@@ -48,13 +50,15 @@ class BackupStorage(NamedTuple):
 
 def fetch_backup_storages(
     reader: ClusterReader,
-    jobs: list[BackupJob],
+    machines: list[Machine],
     logs: list[BackupLog],
     nodes: list[str],
     endpoint: StorageEndpoint,
 ) -> list[BackupStorage]:
     """Return the storages that have a known archive. `endpoint` is requested from the `nodes`."""
-    guests = _index_guests(jobs, find_nodes_with_local_default(logs))
+    guests = _index_guests(
+        fetch_enabled_jobs(reader), machines, find_nodes_with_local_default(logs)
+    )
     if not guests:
         return []
     storages = fetch_merged_storages(reader, nodes, endpoint)
@@ -69,13 +73,16 @@ def fetch_backup_storages(
     return backup_storages
 
 
-def _index_guests(jobs: list[BackupJob], nodes_with_local_default: set[str]) -> Guests:
+def _index_guests(
+    jobs: list[BackupJobRow], machines: list[Machine], nodes_with_local_default: set[str]
+) -> Guests:
     guests: Guests = {}
     for job in jobs:
-        for machine in job.machines if job.enabled else ():
-            is_local = job.target == DEFAULT_TARGET and machine.node in nodes_with_local_default
-            storage = DEFAULT_STORAGE if is_local else get_storage_name(job.target)
-            guests.setdefault((machine.vm_id, storage), Guest(machine, [], [])).jobs.append(job.row)
+        target = get_job_target(job)
+        for machine in filter(partial(job_includes_machine, job), machines):
+            is_local = target == DEFAULT_TARGET and machine.node in nodes_with_local_default
+            storage = DEFAULT_STORAGE if is_local else get_storage_name(target)
+            guests.setdefault((machine.vm_id, storage), Guest(machine, [], [])).jobs.append(job)
     return guests
 
 

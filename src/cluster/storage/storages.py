@@ -87,20 +87,18 @@ def choose_endpoint(storage: Storage) -> StorageEndpoint:
     return replace(NODE_STORAGE, path=f"{NODE_STORAGE.path}?content={content}")
 
 
-def fetch_live_storage(reader: ClusterReader, storage: Storage, node: str) -> Storage | None:
-    """Return a storage with its available space, or None if it is inactive or that is unknown.
+def fetch_live_storage(reader: ClusterReader, storage: Storage, node: str) -> Storage:
+    """Return a storage from a node's own list, which alone has the available space.
 
-    Only the nodes' own lists have that figure. If none of them has had the storage yet, `node` is
-    asked, and then the node that has reported the storage's size.
+    At most one list is requested, preferably from `node`. If it is late, `storage` is returned.
     """
-    if storage.active is not None:
-        return storage if storage.active and storage.available is not None else None
-    for name in dict.fromkeys([node, storage.nodes[0]]):
-        if not reader.has_requested(NODE_STORAGE, name):
-            for row in reader.fetch_list(choose_endpoint(storage), name):
-                if row["storage"] == storage.storage and parse_bool(row.get("active")):
-                    return parse_storage(name, row)
-    return None
+    reported = list_node_storages(s for s in fetch_node_storages(reader, []) if s.total)
+    node = node if (node, storage.storage) in reported else storage.nodes[0]
+    if storage.active is not None or reader.has_requested(NODE_STORAGE, node):
+        return storage
+    rows = reader.peek(choose_endpoint(storage), node) or []
+    live = (parse_storage(node, row) for row in rows if row["storage"] == storage.storage)
+    return next(live, storage)
 
 
 def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:

@@ -57,23 +57,25 @@ def format_usage_trend(storage: Storage) -> str:
 def _format_past_usage(past: PastUsage, storage: Storage) -> str:
     """Example: usage is 42.0 GiB higher than a week ago and has ranged from 74% to 81% since."""
     then = "a week ago" if past.days_ago == 7 else f"{pluralize(past.days_ago, 'day')} ago"
-    comparison = _compare_usage(past, storage)
+    change = _format_change(past, storage)
     usage_range = _format_range(past, storage)
     if math.isclose(past.total, storage.total or 0, rel_tol=NOTABLE_DIFFERENCE_RATIO):
+        comparison = f"{change} than" if change else "about the same as"
         return f"usage is {comparison} {then}{usage_range}"
     percent = format_percent(share(past.used, past.total))
     free = format_bytes(past.total - past.used)
     return (
-        f"usage was {percent} ({free} free) {then}{usage_range}, and the used space is "
-        f"{comparison} then"
+        f"usage was {percent} ({free} free) {then}{usage_range}, and the used space is now "
+        f"{change or 'about the same'}"
     )
 
 
-def _compare_usage(past: PastUsage, storage: Storage) -> str:
+def _format_change(past: PastUsage, storage: Storage) -> str:
+    """Example: 42.0 GiB higher. Returns "" if the usage is about the same."""
     change = (storage.used or 0) - past.used
     if abs(change) < min(SAME_USAGE_RATIO * (storage.total or 0), SAME_USAGE_BYTES):
-        return "about the same as"
-    return f"{format_file_size(abs(change))} {'higher' if change > 0 else 'lower'} than"
+        return ""
+    return f"{format_file_size(abs(change))} {'higher' if change > 0 else 'lower'}"
 
 
 def _format_range(past: PastUsage, storage: Storage) -> str:

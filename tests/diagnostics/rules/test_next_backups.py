@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.faults import delay_response
-from tests.support.overrides import set_response, set_row, set_storage
+from tests.support.overrides import set_machine, set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section
 from tests.support.storage_series import GIB, NOW, STATE, STEPS, set_history, set_month
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, forget_backups
@@ -163,7 +163,7 @@ def test_less_free_space_than_the_largest_archive_is_a_warning(run, call, step):
     ("space", "figures"),
     [
         (leave_free(260), "260.0 GiB is free. A new backup"),
-        (leave_free(270, reserve=50), "220.0 GiB is free. Another 50.0 GiB appears to be reserved"),
+        (leave_free(270, reserve=50), "220.0 GiB is free. Another 50.0 GiB is unused, but"),
     ],
     ids=["narrow", "reserve"],
 )
@@ -267,6 +267,35 @@ def test_an_old_run_is_compared_with_the_months_history(run):
     job = add_job(due, every=30 * DAY)
     answer, _ = run(job, back_up(time=due), *leave_free(212, since=due), month)
     assert list_findings(answer) == [WARNING]
+
+
+def test_an_archive_from_before_the_history_hides_no_other(run):
+    backups = back_up({200: 300}, NOW - 40 * DAY, lines=()), back_up({100: 2, 101: 223}, lines=())
+    (finding,) = list_findings(run(add_job(), *backups, *TOO_FULL)[0])
+    assert "the last took 225.0 GiB together" in finding
+
+
+def test_the_largest_archive_counts_if_the_sum_never_had_room(run):
+    backups = back_up({100: 200, 101: 223}, lines=())
+    assert list_findings(run(add_job(), backups, *leave_free(212, before=300))[0]) == [WARNING]
+
+
+def test_a_templates_backup_needs_room_too(run):
+    answer, _ = run(*NIGHTLY, *TOO_FULL, set_machine("qemu/101", template=1, status="stopped"))
+    assert list_findings(answer) == [WARNING]
+    assert "of the 2 machines took 102.0 GiB" in list_sizes(answer)[0]
+
+
+def test_a_protecting_job_beside_another_speaks_only_of_its_own_backups(run):
+    jobs = add_job(protected=1), add_job(**PRUNING_JOB)
+    backups = back_up({100: 150, 101: 160}, lines=[PROTECTION])
+    (finding,) = list_findings(run(*jobs, backups, *TOO_FULL)[0])
+    assert "Proxmox does not prune these backups." in finding
+
+
+def test_a_lookup_keeps_the_warning_if_the_storages_status_is_late(run):
+    answer, _ = run(*NIGHTLY, *TOO_FULL, delay_response("/nodes/pve/storage", 20), **LOOKUP)
+    assert list_findings(answer) == [WARNING.replace("212.0 GiB", "less than that")]
 
 
 def test_a_late_history_is_listed_as_not_checked(run):

@@ -156,7 +156,7 @@ def test_a_share_whose_size_keeps_shrinking_has_a_date(list_storage):
 def test_a_share_whose_size_has_shrunk_once_is_not_steady(list_storage):
     answer = list_storage(lambda _: 700, size_at=lambda age: 1210 if age > 3 * DAY else 790)
     assert "90.0 GiB free, usage was 58% (510.0 GiB free) a week ago" in find_row(answer)
-    assert ", and the used space is about the same as then;" in find_row(answer)
+    assert ", and the used space is now about the same;" in find_row(answer)
     assert find_storage(answer, "local-lvm")["usage_trend"] == "irregular"
 
 

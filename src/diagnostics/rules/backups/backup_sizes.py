@@ -1,10 +1,14 @@
-"""Give the size of the latest backups on each storage."""
+"""Give the size of the latest backups on each storage.
+
+Templates are left out, as in the count of the machines that were backed up.
+"""
 
 from collections.abc import Iterator
 
-from ....cluster.backups.archives import BackupStorage, has_all_later_logs
+from ....cluster.backups.archives import BackupStorage, Guest, has_all_later_logs
 from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog
+from ....models import Storage
 from ....text.formatting import format_bytes, format_file_size, pluralize
 from ....text.names import format_storage_location
 from ..base import Finding, Severity
@@ -15,14 +19,15 @@ MAX_LARGEST_BACKUPS = 3
 def check_backup_sizes(
     history: TaskHistory, logs: list[BackupLog], backup_storages: list[BackupStorage]
 ) -> Iterator[Finding]:
-    for backup_storage in backup_storages:
-        yield Finding(Severity.OK, _describe_sizes(history, logs, backup_storage))
+    for storage, guests in backup_storages:
+        guests = [guest for guest in guests if not guest.machine.template]
+        if any(guest.archives for guest in guests):
+            yield Finding(Severity.OK, _describe_sizes(history, logs, storage, guests))
 
 
 def _describe_sizes(
-    history: TaskHistory, logs: list[BackupLog], backup_storage: BackupStorage
+    history: TaskHistory, logs: list[BackupLog], storage: Storage, guests: list[Guest]
 ) -> str:
-    storage, guests = backup_storage
     archives = [guest.archives[0] for guest in guests if guest.archives]
     latest = "latest" if has_all_later_logs(history, logs, archives) else "latest known"
     total = format_file_size(sum(archive.size for archive in archives))

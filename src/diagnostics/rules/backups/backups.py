@@ -96,7 +96,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
         yield from check_notifications(logs)
         yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
     storages = fetch_backup_storages(
-        context.reader, jobs, logs, context.online, context.storage_endpoint
+        context.reader, context.fetch_machines(), logs, context.online, context.storage_endpoint
     )
     if context.is_cluster_wide:
         yield from check_backup_sizes(history, logs, storages)

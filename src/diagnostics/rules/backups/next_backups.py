@@ -8,18 +8,22 @@ lets them fit, such as a script that frees space or mounts the disk, or a compre
 
 Known limits:
 
-- A list of machines knows only their archives, so it can lack the overview's finding on a sum.
-- The history is cached for an hour, and reaches back a month.
+- A list of machines knows only their own backups. It can lack the overview's finding on a sum, or
+  on a reserve of over 6%, and can have a finding although another guest's backup had no room.
+- Before it reports a finding, such a list asks one node for the status of its backup storages.
+- The history is cached for an hour, and reaches back a month. Older archives do not count.
 - A script that frees space hours before each run can cause a false finding.
 """
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import NamedTuple
 
 from ....cluster.backups.archives import Archive, BackupStorage, Guest, has_all_later_logs
 from ....cluster.backups.backups import DueBackups
 from ....cluster.backups.retention import probe_never_pruned
 from ....cluster.forecast.forecasts import FORECAST_MAX_USAGE_RATIO
+from ....cluster.history.stretches import REACH_BY_TIMEFRAME
 from ....cluster.storage.history import build_history_endpoint, fetch_measurement_before
 from ....cluster.storage.shared_space import get_free_space
 from ....cluster.storage.storages import fetch_live_storage
@@ -42,7 +46,6 @@ MAX_RESERVE_RATIO = 0.06  # of the size; by default, ext4 keeps a little over 5%
 SETTLING_TIME = 2 * MINUTE  # after a backup, until the figures show what it has pruned
 MAX_AGE_IN_WEEKS_ROWS = 6 * DAY
 GAP_LABEL = "whether the next backups fit"
-PRUNING_EXPLANATION = "A new backup must fit before old ones are pruned."
 ADVICE = "Add or free space, but keep each machine's latest backup."
 
 
@@ -80,17 +83,26 @@ def _check_storage(
 ) -> Finding | None:
     reader = history.reader
     storage, guests = backup_storage
-    need = _fetch_need(reader, backup_storage)
-    if not _may_not_fit(storage, need) or _probe_in_use(history, logs, storage):
+    needs = [need for need in _fetch_needs(reader, backup_storage) if _may_not_fit(storage, need)]
+    if not needs or _probe_in_use(history, logs, storage):
         return None
     if _has_failed_without_room(due, logs, backup_storage, reader.now):
         return None
-    live = fetch_live_storage(reader, storage, need.archives[0].log.task.node)
-    if not (live and _may_not_fit(live, need) and _probe_had_room(reader, live, need)):
+    need = next((need for need in needs if _probe_had_room(reader, storage, need)), None)
+    if not need:
         return None
-    severity = Severity.WARNING if get_free_space(live) < need.size else Severity.NOTICE
+    storage = fetch_live_storage(reader, storage, need.archives[0].log.task.node)
+    severity = _choose_severity(storage, need)
+    if severity is None:
+        return None
     last = _choose_adjectives(history, logs, guests, need)
-    return Finding(severity, _describe_need(live, need, severity, last))
+    sentences = (
+        _describe_need(storage, need, severity, last),
+        _describe_reserve(storage, need),
+        _describe_pruning(guests, need),
+        ADVICE,
+    )
+    return Finding(severity, join_present(*sentences, separator=" "))
 
 
 def _choose_archive(guest: Guest) -> Archive:
@@ -98,11 +110,23 @@ def _choose_archive(guest: Guest) -> Archive:
     return next((a for a in guest.archives if a.log.is_scheduled), guest.archives[0])
 
 
-def _fetch_need(reader: ClusterReader, backup_storage: BackupStorage) -> Need:
-    """The storage's own retention is requested only if it could decide a finding."""
+def _fetch_needs(reader: ClusterReader, backup_storage: BackupStorage) -> list[Need]:
+    """Return the largest archive, preceded by the unpruned ones if their sum is more."""
     storage, guests = backup_storage
     chosen = [(guest, _choose_archive(guest)) for guest in guests if guest.archives]
+    start_of_history = reader.now - REACH_BY_TIMEFRAME["month"]
+    chosen = [(guest, a) for guest, a in chosen if Need([a]).start_time > start_of_history]
+    if not chosen:
+        return []
     largest = Need([max((archive for _, archive in chosen), key=lambda archive: archive.size)])
+    unpruned = _fetch_unpruned(reader, storage, chosen)
+    return [unpruned, largest] if unpruned.size > largest.size else [largest]
+
+
+def _fetch_unpruned(
+    reader: ClusterReader, storage: Storage, chosen: list[tuple[Guest, Archive]]
+) -> Need:
+    """The storage's own retention is requested only if it could decide a finding."""
     suspects = [
         (guest, archive)
         for guest, archive in chosen
@@ -110,13 +134,13 @@ def _fetch_need(reader: ClusterReader, backup_storage: BackupStorage) -> Need:
         if _is_protected(guest, archive) or not archive.result.had_retention
     ]
     if len(suspects) < 2 or not _may_not_fit(storage, Need([archive for _, archive in suspects])):
-        return largest
+        return Need([])
     unpruned = [
         archive
         for guest, archive in suspects
         if _is_protected(guest, archive) or probe_never_pruned(reader, storage.storage, guest.jobs)
     ]
-    return max(largest, Need(unpruned), key=lambda need: need.size)
+    return Need(unpruned)
 
 
 def _is_protected(guest: Guest, archive: Archive) -> bool:
@@ -126,12 +150,27 @@ def _is_protected(guest: Guest, archive: Archive) -> bool:
 
 
 def _may_not_fit(storage: Storage, need: Need) -> bool:
-    """/cluster/resources lacks the available space, so the usual reserve stands in for it."""
+    """/cluster/resources lacks the available space, so the usual reserve is assumed for it."""
+    if storage.available is None:
+        reserve = round(MAX_RESERVE_RATIO * (storage.total or 0))
+        storage = replace(storage, available=get_free_space(storage) - reserve)
+    return _choose_severity(storage, need) is not None
+
+
+def _choose_severity(storage: Storage, need: Need) -> Severity | None:
+    if storage.active is False or not storage.total:
+        return None
     free = get_free_space(storage)
-    available = storage.available
-    if available is None:
-        available = free - round(MAX_RESERVE_RATIO * (storage.total or 0))
-    return free < NOTICE_FACTOR * need.size or available < need.size
+    if free < need.size:
+        return Severity.WARNING
+    is_narrow = free < NOTICE_FACTOR * need.size or _needs_reserve(storage, need)
+    return Severity.NOTICE if is_narrow else None
+
+
+def _needs_reserve(storage: Storage, need: Need) -> bool:
+    if storage.available is None:
+        return False
+    return storage.available < need.size <= get_free_space(storage)
 
 
 def _probe_in_use(history: TaskHistory, logs: list[BackupLog], storage: Storage) -> bool:
@@ -178,29 +217,36 @@ def _choose_adjectives(
 
 def _describe_need(storage: Storage, need: Need, severity: Severity, last: str) -> str:
     archives = need.archives
-    verdict = f"may not fit on {format_storage_location(storage)}"
-    if severity is Severity.WARNING:
-        verdict = (
-            f"will probably not fit on {format_storage_location(storage)}, unless there is less "
-            "data now"
-        )
-    if last != "last":
-        last += inflect(archives, " one", " ones")
+    subject = f"The next backup of {archives[0].machine.short}"
     size = format_file_size(need.size)
-    available = storage.available or 0
-    if len(archives) == 1:
-        subject = f"The next backup of {archives[0].machine.short}"
-        explanation = PRUNING_EXPLANATION
-    else:
+    if len(archives) > 1:
         subject = f"The next backups of {pluralize(len(archives), 'machine')}"
         size += " together"
-        is_protected = any(archive.result.is_protected for archive in archives)
-        remark = " from these jobs" if is_protected else ""  # other jobs' backups can be pruned
-        explanation = f"Proxmox does not prune these machines' old backups{remark}."
-    reserve = ""
-    if available < need.size <= get_free_space(storage):
-        reserved = format_bytes(get_free_space(storage) - available)
-        reserve = f"Another {reserved} appears to be reserved for root, and a backup may get that."
-    figures = f"the {last} took {size}, and {format_bytes(available)} is free"
-    finding = f"{subject} {verdict}: {figures}."
-    return join_present(finding, reserve, explanation, ADVICE, separator=" ")
+    if last != "last":
+        last += inflect(archives, " one", " ones")
+    place = format_storage_location(storage)
+    if severity is Severity.WARNING:
+        verdict = f"will probably not fit on {place}, unless there is less data now"
+        free = "less than that"
+    else:
+        verdict = f"may not fit on {place}"
+        free = "at most a fifth more"
+    if storage.available is not None:  # any other figure would differ from that of list_storage
+        free = format_bytes(storage.available)
+    return f"{subject} {verdict}: the {last} took {size}, and {free} is free."
+
+
+def _describe_reserve(storage: Storage, need: Need) -> str:
+    if not _needs_reserve(storage, need):
+        return ""
+    rest = format_bytes(get_free_space(storage) - (storage.available or 0))
+    return f"Another {rest} is unused, but a backup can get that only if it is root's reserve."
+
+
+def _describe_pruning(guests: list[Guest], need: Need) -> str:
+    if len(need.archives) == 1:
+        return "A new backup must fit before old ones are pruned."
+    protected_ids = {a.machine.vm_id for a in need.archives if a.result.is_protected}
+    if any(len(guest.jobs) > 1 and guest.machine.vm_id in protected_ids for guest in guests):
+        return "Proxmox does not prune these backups."  # those of another job may be pruned
+    return "Proxmox does not prune these machines' old backups."
