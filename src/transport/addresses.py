@@ -5,11 +5,10 @@ Connections through a proxy do not use this module.
 """
 
 import socket
-import time
 from concurrent.futures import Future
 from contextlib import suppress
 from threading import Lock
-from typing import Any, NamedTuple, cast
+from typing import Any, cast
 
 from urllib3 import HTTPSConnectionPool
 from urllib3.connection import HTTPSConnection
@@ -18,19 +17,14 @@ from urllib3.util.connection import allowed_gai_family
 
 from .workers import WorkerPool
 
-MAX_AGE = 30.0  # seconds; an older lookup is dropped at the next pause in the requests
 MAX_LOOKUP_THREADS = 100  # one for each host at most
 
 Target = tuple[str, int]  # a host and a port
-
-
-class Lookup(NamedTuple):
-    result: Future[list[Any]]  # of getaddrinfo
-    start: float
+Lookup = Future[list[Any]]  # of getaddrinfo
 
 
 class AddressBook:
-    """Opens sockets. The addresses of a host are kept until they fail, or until `forget_old`."""
+    """Opens sockets. The addresses of a host are kept until they fail, or until `forget_all`."""
 
     def __init__(self) -> None:
         self._lookups: dict[Target, Lookup] = {}
@@ -42,24 +36,19 @@ class AddressBook:
         with self._lock:
             if target not in self._lookups:
                 options = (allowed_gai_family(), socket.SOCK_STREAM)
-                result = self._threads.submit(socket.getaddrinfo, *target, *options)
-                self._lookups[target] = Lookup(result, time.time())
+                self._lookups[target] = self._threads.submit(socket.getaddrinfo, *target, *options)
             lookup = self._lookups[target]
         try:
-            return _connect_to_any(lookup.result.result(), timeout)
+            return _connect_to_any(lookup.result(), timeout)
         except OSError:
             with self._lock:
                 if self._lookups.get(target) is lookup:
                     del self._lookups[target]
             raise
 
-    def forget_old(self) -> None:
+    def forget_all(self) -> None:
         with self._lock:
-            self._lookups = {
-                target: lookup
-                for target, lookup in self._lookups.items()
-                if 0 <= time.time() - lookup.start < MAX_AGE
-            }
+            self._lookups.clear()
 
 
 def _connect_to_any(addresses: list[Any], timeout: float | None) -> socket.socket:

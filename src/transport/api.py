@@ -19,9 +19,11 @@ from .cache import Request, ResponseCache
 from .connection import Connection, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
+    NO_SERVER_NAME_ERROR,
     CallCancelledError,
     TokenRejectedByNodeError,
     build_not_proxmox_error,
+    build_old_urllib3_error,
     build_too_large_error,
     error_from_exception,
     error_from_foreign_response,
@@ -78,6 +80,11 @@ class Api:
     def now(self) -> float:
         """The current time on Proxmox's clock, in seconds since 1970."""
         return self._connection.now
+
+    def begin_call(self) -> "Api":
+        """Return this Api for a new call, which after a pause looks the host's name up again."""
+        self._connection.forget_addresses_if_idle()
+        return self
 
     def with_url(self, url: str) -> "Api":
         """Return an Api for another URL in PROXMOX_URL, with the same connections and cache."""
@@ -172,6 +179,10 @@ class Api:
             failure = build_not_proxmox_error(url)
         except requests.RequestException as error:
             failure = error_from_exception(error, url, node, self.settings)
+        except ValueError as error:
+            if str(error) != NO_SERVER_NAME_ERROR:
+                raise
+            failure = build_old_urllib3_error(url)
         if isinstance(failure, TokenRejectedByNodeError):
             self.get("version")  # raises the right error if the URL rejects the token too
         raise failure

@@ -99,6 +99,15 @@ class Connection(HTTPAdapter):
         read_body(response)
         return response
 
+    def forget_addresses_if_idle(self) -> None:
+        """Call this only when a call begins. A slow lookup is itself a pause within its call."""
+        if self._is_idle:
+            self._addresses.forget_all()
+
+    @property
+    def _is_idle(self) -> bool:
+        return time.time() - self._last_used > MAX_IDLE_TIME
+
     def _close_if_idle(self) -> None:
         """Close the keep-alive sockets after a long idle time, as Proxmox may have dropped them.
 
@@ -106,12 +115,11 @@ class Connection(HTTPAdapter):
         socket then stays open while any object, such as a traceback, refers to its pool.
         """
         with self._idle_lock:
-            if time.time() - self._last_used > MAX_IDLE_TIME:
+            if self._is_idle:
                 for manager in (self.poolmanager, *self.proxy_manager.values()):
                     for key in manager.pools.keys():  # noqa: SIM118 - the container is not iterable
                         manager.pools.pop(key).close()
                 self._free_connections = Semaphore(INITIAL_CONNECTIONS)
-                self._addresses.forget_old()
             self._last_used = time.time()
 
     def init_poolmanager(self, *args: Any, **options: Any) -> None:

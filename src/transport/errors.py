@@ -116,6 +116,9 @@ EXPIRED_CA_ADVICE = (
     f"custom certificate or, for Proxmox's own CA, {RENEW_CA_STEPS}. Then copy the CA again."
 )
 
+# The ssl module raises this ValueError, because urllib3 1.26 does not pass on an IP address.
+NO_SERVER_NAME_ERROR = "check_hostname requires server_hostname"
+
 PROXY_ADVICE = "Check the proxy, or point PROXMOX_URL directly at Proxmox (usually port 8006)."
 CHUNKED_ADVICE = (
     "Make the proxy buffer requests and send a Content-Length, or point PROXMOX_URL directly at "
@@ -200,6 +203,13 @@ class WithheldError(ProxmoxError):
         )
 
 
+def build_old_urllib3_error(url: str) -> ProxmoxError:
+    return ProxmoxError(
+        f"Cannot connect to {url}: urllib3 1.26 cannot verify the certificate of an IP address",
+        'Install urllib3 2 or later in this Python environment: pip install "urllib3>=2".',
+    )
+
+
 def is_timeout(error: object) -> bool:
     """Whether a request got no response in time, or was withheld. A proxy reports HTTP 504."""
     if isinstance(error, NotProxmoxError):
@@ -213,7 +223,9 @@ def is_unsupported(error: ProxmoxError) -> bool:
 
 
 def is_unanswered(error: object) -> bool:
-    """Whether a request got no response from its node: it was lost, withheld or not forwarded."""
+    """Whether a request got no response from its node: it was lost, not sent or not forwarded."""
+    if isinstance(error, OutOfTimeError | NotProxmoxError):
+        return True
     # HTTP 595 and above mean that pveproxy could not forward the request.
     return isinstance(error, ProxmoxError) and (error.lost or error.status >= 595)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from threading import Event
 from unittest.mock import Mock
 
 import psutil
@@ -93,18 +94,49 @@ def test_all_connections_of_a_call_share_one_lookup(sample_cluster, configured, 
 
 def test_a_name_is_looked_up_again_after_a_failure_or_a_pause(cluster, configured, monkeypatch):
     clock = Clock(0)
-    for module in ("connection", "addresses"):
-        monkeypatch.setattr(f"src.transport.{module}.time", clock)
+    monkeypatch.setattr("src.transport.connection.time", clock)
     found = socket.getaddrinfo("127.0.0.1", cluster.pve.port, type=socket.SOCK_STREAM)
     look_up = Mock(side_effect=[socket.gaierror(), found, found])
     monkeypatch.setattr(socket, "getaddrinfo", look_up)
-    api = ProxmoxClient(Settings.parse(configured)).api
+    client = ProxmoxClient(Settings.parse(configured))
     with pytest.raises(ProxmoxError, match="does not resolve"):
-        api.get("version")
-    for pause, count in ((0, 2), (IDLE_TIMEOUT, 2), (60, 3)):
+        client.get_version()
+    for pause, count in ((0, 2), (1, 2), (IDLE_TIMEOUT, 3)):
         clock.sleep(pause)
-        api.get("version")
+        client.get_version()
         assert look_up.call_count == count
+    clock.sleep(60)
+    client.api.get("version")  # a pause within a call
+    assert look_up.call_count == 3
+
+
+def test_a_call_after_a_pause_does_not_join_a_hung_lookup(cluster, configured, monkeypatch):
+    clock, has_begun, may_end = Clock(0), Event(), Event()
+    monkeypatch.setattr("src.transport.connection.time", clock)
+    found = socket.getaddrinfo("127.0.0.1", cluster.pve.port, type=socket.SOCK_STREAM)
+
+    def hang_once(*_):
+        if not has_begun.is_set():
+            has_begun.set()
+            may_end.wait(HANG_TIMEOUT)
+        return found
+
+    monkeypatch.setattr(socket, "getaddrinfo", hang_once)
+    client = ProxmoxClient(Settings.parse(configured))
+    first = client.api.submit(client.get_version)
+    assert has_begun.wait(HANG_TIMEOUT)
+    clock.sleep(IDLE_TIMEOUT)
+    assert client.get_version()
+    assert not first.done()
+    may_end.set()
+    assert first.result()
+
+
+def test_an_old_urllib3_is_named_as_the_cause(configured, monkeypatch):
+    error = ValueError("check_hostname requires server_hostname")  # from the ssl module
+    monkeypatch.setattr("requests.adapters.HTTPAdapter.send", Mock(side_effect=error))
+    with pytest.raises(ProxmoxError, match="Install urllib3 2 or later"):
+        ProxmoxClient(Settings.parse(configured)).get_nodes()
 
 
 def test_the_next_address_of_a_name_is_tried(cluster, configured, refusing_url, monkeypatch):
