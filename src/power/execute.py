@@ -23,6 +23,7 @@ from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
+from ..text.formatting import join_present
 from ..transport.api import Api
 from ..transport.deadlines import CALL_TIMEOUT
 from ..transport.endpoints import RESOURCES
@@ -34,7 +35,12 @@ from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
 from .next_start import refuse_if_start_would_fail
 from .overlap import PowerCall
-from .preflight import refuse_if_busy, refuse_if_ha_is_stopping, refuse_if_impossible
+from .preflight import (
+    describe_open_checks,
+    refuse_if_busy,
+    refuse_if_ha_is_stopping,
+    refuse_if_impossible,
+)
 from .request import (
     ACTION_BY_TASK_TYPE,
     TASK_TYPES_WITH_FOLLOW_UP,
@@ -47,7 +53,7 @@ from .request import (
 from .timeouts import fetch_timeout
 from .wait import wait_for_outcome
 
-CHECK_TIMEOUT = 3.0  # seconds for the checks whose result may stay unknown
+TIMEOUT_CHOICE_SECONDS = 3.0  # for the requests that choose the time that a guest gets
 MAX_AGE_OF_LIVE_STATE = 1.0  # seconds; after slower checks, it is read again before the POST
 FOLLOW_UP_WINDOW = 30  # seconds within which Proxmox continues after a task with a follow-up
 MIN_SECONDS_FOR_POST = 10.0  # with less time left, the response could be cut off
@@ -85,7 +91,7 @@ def execute_power_action(
             audit.write("sending request")
             request.task = _post_action(request)
             audit.write("in progress", request.task)
-            result = wait_for_outcome(request, start_time)
+            result = _wait_for_sent_action(request, start_time)
         elif request.was_in_progress:
             audit.write("in progress", request.task)
             result = _wait_for_joined_action(request, start_time)
@@ -113,7 +119,8 @@ def _prepare_request(
     """
     try:
         api = choose_url(api)
-        request = PowerRequest(call.action, fetch_machine(api, vm_id, node), ClusterReader(api))
+        machine = fetch_machine(api, vm_id, node)
+        request = PowerRequest(call.action, machine, ClusterReader(api, CALL_TIMEOUT))
         call.join(request)
         if not request.was_in_progress:
             _run_checks(request)
@@ -145,7 +152,16 @@ def _run_checks(request: PowerRequest) -> None:
     if request.must_be_sent and request.action in ("shutdown", "reboot"):
         _check_configuration(request)
     if request.must_be_sent and time.monotonic() - checked_at > MAX_AGE_OF_LIVE_STATE:
+        checked_state = _get_checked_state(request)
         _check_live_state(request)  # somebody else may have begun an action meanwhile
+        if request.must_be_sent and _get_checked_state(request) != checked_state:
+            refuse_if_impossible(request)
+
+
+def _get_checked_state(request: PowerRequest) -> tuple[object, ...]:
+    """Return what `refuse_if_impossible` decides by."""
+    machine = request.before
+    return machine.status, machine.lock, machine.ha, request.earlier_tasks
 
 
 def _check_live_state(request: PowerRequest) -> None:
@@ -163,7 +179,9 @@ def _check_live_state(request: PowerRequest) -> None:
         request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
     # A backup runs its own shutdown and start tasks, which look like a user's.
     if machine.lock != "backup":
-        request.earlier_tasks = fetch_machine_tasks(ClusterReader(api), machine) or []
+        tasks = fetch_machine_tasks(ClusterReader(api), machine)
+        if tasks is not None:
+            request.earlier_tasks, request.has_read_tasks = tasks, True
     if task := _find_active_task(machine, request.earlier_tasks, api.now):
         if ACTION_BY_TASK_TYPE[task.type] == request.action:
             request.task = task.upid
@@ -177,11 +195,22 @@ def _check_live_state(request: PowerRequest) -> None:
 def _check_configuration(request: PowerRequest) -> None:
     """Choose the request's timeout. Raises ProxmoxError for a reboot whose start would fail."""
     api = request.reader.api
-    api = api.with_deadline(min(api.deadline, time.monotonic() + CHECK_TIMEOUT))
-    timeout = api.submit(fetch_timeout, ClusterReader(api), request)
+    brief_api = api.with_deadline(min(api.deadline, time.monotonic() + TIMEOUT_CHOICE_SECONDS))
+    timeout = api.submit(fetch_timeout, ClusterReader(brief_api), request)
     if request.action == "reboot":
-        refuse_if_start_would_fail(ClusterReader(api), request)
+        refuse_if_start_would_fail(ClusterReader(api, CALL_TIMEOUT), request)
     request.timeout = timeout.result()
+
+
+def _wait_for_sent_action(request: PowerRequest, start_time: float) -> PowerResult:
+    """Wait for the action. Its result or error ends with what the checks had to leave open."""
+    note = describe_open_checks(request)
+    try:
+        result = wait_for_outcome(request, start_time)
+    except ProxmoxError as error:
+        advice = join_present(error.advice, note, separator=" ")
+        raise _reword(error, error.cause, advice, error.lost) from None
+    return replace(result, message=join_present(result.message, note, separator=" "))
 
 
 def _wait_for_joined_action(request: PowerRequest, start_time: float) -> PowerResult:

@@ -19,9 +19,11 @@ from ..diagnostics.explanations.machines import (
 )
 from ..models import BROKEN, Action, Machine, ProxmoxError
 from ..text.sanitize import quote
+from ..transport.deadlines import CALL_TIMEOUT
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
+from .hibernation import build_reboot_error, check_saved_memory
 from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
@@ -32,6 +34,8 @@ def refuse_if_busy(request: PowerRequest, active_action: Action) -> None:
     Without HA, it aborts a shutdown, but has to wait for the lock that a reboot holds.
     """
     machine = request.before
+    if machine.ha == "stopped":  # HA can repeat its shutdown without end
+        refuse_if_ha_is_stopping(request)
     is_interruptible = active_action == "shutdown" or (
         active_action == "reboot" and machine.status != "stopped"
     )
@@ -47,9 +51,15 @@ def refuse_if_ha_is_stopping(request: PowerRequest) -> None:
     machine = request.before
     if request.target_status == machine.status == "running" and machine.ha in HA_STOPPING_STATES:
         outlook = describe_stopped_state(request, machine) or BUSY_HA_NOTE
+        advice = "If the machine should run, call start_machine once it is off."
+        if machine.ha == "stopped" and machine.type == "lxc":
+            advice = (
+                "If it should keep running instead, an administrator can set its HA state to "
+                "started in Datacenter > HA."
+            )
         raise ProxmoxError(
             f"{machine.label} is still running, but HA is stopping it (HA state {machine.ha})",
-            f"{outlook} If the machine should run, call start_machine once it is off.",
+            f"{outlook} {advice}",
         )
 
 
@@ -70,32 +80,25 @@ def refuse_if_impossible(request: PowerRequest) -> None:
     action.
     """
     api = request.reader.api
-    reader = ClusterReader(api)
+    reader = ClusterReader(api, CALL_TIMEOUT)
     action = request.action
     machine = request.before
     if machine.template:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
-    if machine.lock == "migrate" or find_migration_without_move(
-        machine, request.earlier_tasks[::-1]
-    ):
-        _refuse_if_migrated_copy(reader, machine)
-    is_hibernated = machine.lock == "suspended"
+    _refuse_if_migrated_copy(reader, request)
+    is_hibernated = machine.lock == "suspended" and machine.status == "stopped"
     if action == "reboot" and machine.status == "stopped":
         if is_hibernated:
-            raise ProxmoxError(
-                f"{machine.label} is off and locked as hibernated, so it cannot be rebooted",
-                'Call list_machines with its name. If that says "locked as hibernated" too, call '
-                "start_machine to resume it. Otherwise its saved memory may be outdated, so ask an "
-                "administrator first.",
-            )
+            raise build_reboot_error(request)
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")
     _refuse_if_blocked_by_ha(request)
-    # A start resumes a hibernated VM, and one that Proxmox has started only to back it up.
-    runs_for_backup = machine.lock == "backup" and machine.status != "stopped"
-    if action == "start" and (is_hibernated or runs_for_backup):
+    if action == "start" and is_hibernated:
+        request.memory_note = check_saved_memory(reader, request)
         return
+    if action == "start" and machine.lock == "backup" and machine.status != "stopped":
+        return  # a start resumes a VM that Proxmox has started only to back it up
     if machine.lock and machine.lock != "mounted":
         raise _explain_lock(reader, request)
     if machine.is_halted and action != "stop":
@@ -107,17 +110,31 @@ def refuse_if_impossible(request: PowerRequest) -> None:
         )
 
 
-def _refuse_if_migrated_copy(reader: ClusterReader, machine: Machine) -> None:
-    machine, history = _fetch_machine_and_history(reader, machine)
+def describe_open_checks(request: PowerRequest) -> str:
+    """Say what is unknown about an action that was not refused, or return ""."""
+    if request.has_read_tasks or request.before.lock == "backup":  # which needs no tasks
+        return request.memory_note
+    subject = "whether another action was in progress"
+    if request.action == "start":
+        subject += ", or whether it is the copy that a migration to another cluster has left"
+    return f"Not checked, because the machine's tasks could not be read: {subject}."
+
+
+def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> None:
+    migration = find_migration_without_move(request.before, request.earlier_tasks[::-1])
+    if not (migration or request.before.lock == "migrate"):
+        return
+    machine, history = _fetch_machine_and_history(reader, request.before)
     if fetch_remote_migration(history, machine):
         raise ProxmoxError(
             describe_migrated_copies(machine),
             "Ask the user to check the machine on the other cluster.",
         )
-    if probe_migration_unread(history, machine):
+    lacks_tasks = migration and machine.node not in history.indexes
+    if lacks_tasks or probe_migration_unread(history, machine):
         raise ProxmoxError(
-            f"The log of the last migration of {machine.label} did not arrive, so it is unknown "
-            "whether the machine has moved to another cluster",
+            "A task list or log did not arrive, so it is unknown whether the last migration of "
+            f"{machine.label} went to another cluster",
             "Try again in a minute.",
         )
 

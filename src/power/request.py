@@ -1,5 +1,6 @@
 """The PowerRequest class, and functions that fetch the target machine and its power tasks."""
 
+from collections.abc import Collection
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 
@@ -17,7 +18,7 @@ from ..transport.api import Api
 from ..transport.endpoint import DETAIL_TIMEOUT
 from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.permissions import has_privilege
-from ..transport.quorum import fetch_membership
+from ..transport.quorum import QUORUM_TIMEOUT, probe_isolated, probe_may_lack_members
 from ..transport.reader import ClusterReader, build_unknown_node_error, send_by_deadline
 from ..transport.values import parse_int
 
@@ -49,6 +50,8 @@ class PowerRequest:
             has the URL at which the action is checked and sent.
         first_status: The status/current response from which `before` was parsed.
         earlier_tasks: The machine's latest tasks before the action, newest first.
+        has_read_tasks: Whether those tasks have arrived.
+        memory_note: What is unknown about the saved memory that a start will load, or "".
         timeout: The seconds that the POST gives the guest to shut down. None for Proxmox's default.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
@@ -61,6 +64,8 @@ class PowerRequest:
     reader: ClusterReader
     first_status: GuestStatus = field(default_factory=GuestStatus)
     earlier_tasks: list[Task] = field(default_factory=list)
+    has_read_tasks: bool = False
+    memory_note: str = ""
     timeout: int | None = None
     task: str = ""
     was_in_progress: bool = False
@@ -161,9 +166,7 @@ def _fetch_resource(api: Api, vm_id: int, node: str) -> ResourceRow:
     matches = [row for row in rows if row["type"] in KINDS and parse_int(row["vmid"]) == vm_id]
     machine = parse_machine(None, matches[0]) if matches else None
     if machine and machine.node not in node_statuses:
-        if fetch_membership(api).is_quorate is False:
-            raise build_isolated_node_error(node_statuses)
-        raise build_orphaned_machines_error(machine.node, [machine])
+        raise _explain_unlisted_node(api, machine, node_statuses.keys())
     if node and node not in node_statuses:
         raise build_unknown_node_error(node, node_statuses)
     if not machine:
@@ -182,6 +185,19 @@ def _fetch_resource(api: Api, vm_id: int, node: str) -> ResourceRow:
             f"Check the node's power. {_describe_failover(machine)}",
         )
     return matches[0]
+
+
+def _explain_unlisted_node(api: Api, machine: Machine, nodes: Collection[str]) -> ProxmoxError:
+    reader = ClusterReader(api, QUORUM_TIMEOUT)
+    if probe_isolated(reader, nodes):
+        return build_isolated_node_error(nodes)
+    if probe_may_lack_members(reader, nodes):
+        return ProxmoxError(
+            f"{machine.short} is on {machine.node}, which Proxmox does not list as a node, and the "
+            "cluster's quorum is lost or unknown",
+            "Call list_infrastructure to see what is wrong.",
+        )
+    return build_orphaned_machines_error(machine.node, [machine])
 
 
 def _describe_failover(machine: Machine) -> str:

@@ -4,6 +4,7 @@ A lifetime is fixed when an entry is stored. The only cached failures are a disk
 out, a failed SMART query (with its disk list) and a guest agent that is not running.
 """
 
+import math
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -44,6 +45,7 @@ class Ttl:
     DISKS = 6 * HOUR  # also after a timeout, because SMART queries wake sleeping disks
     PACKAGES = 6 * HOUR
     TOKEN_EXPIRY = 6 * HOUR
+    LAST_KNOWN = math.inf  # only stands in for a late response
     IMMUTABLE = DAY  # the log of a finished task, and the run times of a schedule
 
 

@@ -4,6 +4,7 @@ These facts are in the transport, because failover depends on them.
 """
 
 import re
+from collections.abc import Collection
 
 from ..text.times import MINUTE
 from .api import Api
@@ -15,6 +16,7 @@ from .route import Membership
 from .values import parse_bool, parse_text
 
 QUORUM_ENDPOINTS = (CLUSTER_STATUS, HA_STATUS)
+QUORUM_TIMEOUT = CONNECT_TIMEOUT + 1  # for a reader that needs only these
 # In the status of a node's LRM. Older versions do not mention the watchdog, which an active LRM
 # always holds. An LRM stays active while its HA machines are stopped.
 ACTIVE_WATCHDOG_PATTERN = re.compile(r"watchdog active|\(active,")
@@ -53,9 +55,25 @@ def fetch_quorum_from_ha(reader: ClusterReader) -> bool | None:
     return None
 
 
+def probe_isolated(reader: ClusterReader, nodes: Collection[str]) -> bool:
+    """Whether the node that we connect to has lost corosync.
+
+    /cluster/status then names no cluster. Without that response, only a list of one node shows it.
+    """
+    has_evidence = len(nodes) == 1 or not reader.fetch_error(CLUSTER_STATUS)
+    return fetch_quorum(reader) == (None, False) and has_evidence
+
+
+def probe_may_lack_members(reader: ClusterReader, nodes: Collection[str]) -> bool:
+    """Whether a node that is not among the listed `nodes` may still be in the cluster."""
+    _, is_quorate = fetch_quorum(reader)
+    is_unknown = is_quorate is None and fetch_quorum_from_ha(reader) is None
+    return is_quorate is False or (is_unknown and len(nodes) == 1)
+
+
 def fetch_membership(api: Api) -> Membership:
     """Ask the node at the Api's URL about its cluster. Raises ProxmoxError if that fails."""
-    reader = ClusterReader(api, CONNECT_TIMEOUT + 1)
+    reader = ClusterReader(api, QUORUM_TIMEOUT)
     reader.prefetch(*QUORUM_ENDPOINTS)
     if error := reader.fetch_error(CLUSTER_STATUS):
         if error.status != 403 or isinstance(error, NotProxmoxError):

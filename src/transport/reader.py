@@ -1,5 +1,6 @@
 """Read access to the cluster for the duration of one tool call."""
 
+import math
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
@@ -310,7 +311,8 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
-                if self.is_out_of_time and not self._overrun_start:
+                is_list = self.api.deadline == math.inf  # a power action must not skip a check
+                if is_list and self.is_out_of_time and not self._overrun_start:
                     self._overrun_start = max(now, self._deadline)
                 if not self._overrun_start or now < self._overrun_start + MAX_OVERRUN:
                     request = self.api.start_get(endpoint, thread_pool, self.pvestatd)

@@ -69,7 +69,7 @@ def test_a_reboot_sends_no_disk_list_if_lvm_hangs(monkeypatch):
     recorded["before"]["/nodes/pve2/disks/lvm"] = HANG
     paths, replay = list_requests_before_post(recorded, monkeypatch)
     assert [path for path in paths if "/disks/" in path] == ["/nodes/pve2/disks/lvm"]
-    assert replay.zero < 3.2
+    assert replay.zero < 5.2  # that request's own limit
 
 
 def test_a_reboot_that_began_during_slow_checks_is_joined(monkeypatch):

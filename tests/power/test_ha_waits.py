@@ -15,9 +15,8 @@ STOPPED = {"vmid": 100, "name": "guest100", "status": "stopped"}
 def test_a_running_guest_that_ha_is_stopping_is_refused(proxmox, action, state, type):
     add_guest(proxmox, type, ha=state)
     proxmox.responses[TASKS_PATH] = [build_task("hastop", "OK", end=-119)]
-    with pytest.raises(
-        ProxmoxError, match=r"HA is stopping it .* Nothing was sent.*once it is off"
-    ):
+    step = "HA state to started" if (state, type) == ("stopped", "lxc") else "once it is off"
+    with pytest.raises(ProxmoxError, match=rf"HA is stopping it .* Nothing was sent.*{step}"):
         act(action)
     assert proxmox.posts == []
 
@@ -32,6 +31,16 @@ def test_a_guest_that_is_off_is_still_started(proxmox, state, status):
     path = add_guest(proxmox, ha=state, **status)
     act("start")
     assert proxmox.posts == [f"{path}/status/start"]
+
+
+@pytest.mark.parametrize(
+    ("type", "phrase"), [("lxc", "set its HA state to started"), ("qemu", "cuts the power")]
+)
+def test_a_start_during_the_shutdown_of_a_disabled_guest_says_how_that_ends(proxmox, type, phrase):
+    add_guest(proxmox, type, ha="stopped")
+    proxmox.responses[TASKS_PATH] = [build_task(f"{KINDS[type].task}shutdown")]
+    with pytest.raises(ProxmoxError, match=phrase):
+        act("start")
 
 
 def test_a_guest_that_ha_keeps_running_is_already_running(proxmox):

@@ -149,7 +149,7 @@ SCENARIOS = [
         name="201",
     ),
     build_scenario_listing_few_machines(
-        "a hibernated VM is locked",
+        "a VM that was shut down has the lock of a hibernation",
         use_recorded_machines(706),
         update_vm_row(706, lock="suspended"),
         use_recorded_config_as_current,

@@ -4,6 +4,7 @@ from collections.abc import Collection
 
 from ...models import Machine
 from ...text.times import DAY, HOUR
+from ...transport.errors import is_unanswered
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
@@ -71,8 +72,14 @@ def fetch_jobs(reader: ClusterReader, machines: Collection[Machine]) -> list[Rep
 def fetch_job_statuses(
     reader: ClusterReader, machines: Collection[Machine]
 ) -> list[tuple[str, ReplicationJob]]:
-    """Return the jobs, each with its node, of the nodes that have a job from `fetch_jobs`."""
-    vm_ids = set(map(parse_vm_id, fetch_jobs(reader, machines)))
+    """Return the jobs, each with its node, of the nodes that have a job from `fetch_jobs`.
+
+    If the list of jobs does not arrive, the last one says which nodes to ask.
+    """
+    jobs = fetch_jobs(reader, machines)
+    if is_unanswered(reader.fetch_error(REPLICATION_JOBS)):
+        jobs = reader.get_cached_response(REPLICATION_JOBS) or []
+    vm_ids = set(map(parse_vm_id, jobs))
     nodes = sorted({m.node for m in machines if m.vm_id in vm_ids} - reader.offline)
     if nodes and fetch_quorum(reader)[1] is False:
         reader.gaps.add("replication", "the cluster has no quorum")

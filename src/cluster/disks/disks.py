@@ -11,6 +11,7 @@ from ...models import Disk, share
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl, is_answered
 from ...transport.endpoint import DETAIL_TIMEOUT, PROBE_TIMEOUT, Cost, Endpoint
+from ...transport.errors import is_unanswered
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows, parse_text
 from .smart import (
@@ -84,6 +85,7 @@ ZFS_POOL = "ZFS pool"
 VOLUME_GROUP = "volume group"
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
 ZFS_POOL_DETAILS_TIMEOUT = 5.0
+POOLS_GAP_LABEL = "ZFS pools"
 PASSED_THROUGH_GAP_LABEL = "passed-through disks"
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
@@ -134,8 +136,14 @@ LIVE_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     cache_ttl=Ttl.DISKS,
     max_age=0,
 )
+# This request also tests whether a node responds, so `fetch` must not return an old response for
+# it. The cache keeps that for `get_cached_response`.
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
-    "nodes/{node}/disks/zfs", "ZFS pools", PROBE_TIMEOUT, cache_ttl=Ttl.ZFS_POOLS
+    "nodes/{node}/disks/zfs",
+    POOLS_GAP_LABEL,
+    PROBE_TIMEOUT,
+    cache_ttl=Ttl.LAST_KNOWN,
+    max_age=Ttl.ZFS_POOLS,
 )
 VOLUME_GROUPS: Endpoint[DeviceTree] = Endpoint(
     "nodes/{node}/disks/lvm", "volume groups", timeout=5.0
@@ -203,12 +211,18 @@ def predicts_own_failure(disk: Disk, smart: SmartData | None) -> bool:
 
 
 class ZfsPool(NamedTuple):
-    """A ZFS pool. `details` holds the pool's full status, or is empty if that request failed."""
+    """A ZFS pool.
+
+    Attributes:
+        details: The pool's full status. It is empty if that request failed.
+        late_subject: If an old response stands in, the missing one's name under "Not checked".
+    """
 
     node: str
     name: str
     health: str
     details: DeviceTree
+    late_subject: str = ""
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
@@ -221,20 +235,57 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
         for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes)
     }
     pool_counts = Counter(node for node, _ in rows)
-    endpoints: dict[tuple[str, str], Endpoint[DeviceTree]] = {
-        (node, name): Endpoint(
-            f"nodes/{node}/disks/zfs/{name}",
-            f"errors of ZFS pool {name}",
-            ZFS_POOL_DETAILS_TIMEOUT * pool_counts[node],  # the gate sends them in turn
-            Ttl.ZFS_POOL_DETAILS,
-        )
-        for node, name in rows
+    endpoints = {
+        (node, name): _build_details_endpoint(node, name, pool_counts[node]) for node, name in rows
     }
     reader.prefetch(*endpoints.values())
     return [
         ZfsPool(*key, sanitize(rows[key].get("health")), reader.fetch_dict(endpoint))
         for key, endpoint in endpoints.items()
     ]
+
+
+def _build_details_endpoint(node: str, name: str, pool_count: int = 1) -> Endpoint[DeviceTree]:
+    return Endpoint(
+        f"nodes/{node}/disks/zfs/{name}",
+        _format_details_gap_label(name),
+        ZFS_POOL_DETAILS_TIMEOUT * pool_count,  # the gate sends them in turn
+        cache_ttl=Ttl.LAST_KNOWN,
+        max_age=Ttl.ZFS_POOL_DETAILS,
+    )
+
+
+def _format_details_gap_label(name: str) -> str:
+    return f"errors of ZFS pool {name}"
+
+
+def fetch_last_known_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
+    """Like `fetch_zfs_pools`, but the last responses stand in for those that did not arrive."""
+    pools = []
+    for pool in fetch_zfs_pools(reader, nodes):
+        is_late = is_unanswered(reader.fetch_error(_build_details_endpoint(pool.node, pool.name)))
+        pools.append(_add_last_details(reader, pool) if is_late else pool)
+    for node, row in _fetch_old_pool_rows(reader, nodes):
+        pool = ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), {})
+        pools.append(_add_last_details(reader, pool)._replace(late_subject=POOLS_GAP_LABEL))
+    return pools
+
+
+def _fetch_old_pool_rows(
+    reader: ClusterReader, nodes: Collection[str]
+) -> Iterator[tuple[str, ZfsPoolRow]]:
+    """Yield the last known rows of the nodes whose list did not arrive."""
+    for node in nodes:
+        if is_unanswered(reader.fetch_error(ZFS_POOLS, node)):
+            yield from ((node, row) for row in reader.get_cached_response(ZFS_POOLS, node) or ())
+
+
+def _add_last_details(reader: ClusterReader, pool: ZfsPool) -> ZfsPool:
+    """Details with another state than the list's are from before a failure or a repair."""
+    details = reader.get_cached_response(_build_details_endpoint(pool.node, pool.name))
+    if not details or details.get("state", pool.health) != pool.health:
+        return pool
+    return pool._replace(details=details, late_subject=_format_details_gap_label(pool.name))
 
 
 def probe_zfs_pool_works(reader: ClusterReader, node: str, name: str) -> bool:
@@ -255,15 +306,24 @@ class ZfsPoolUsage(NamedTuple):
 
 def fetch_zfs_pool_usages(reader: ClusterReader, nodes: Collection[str]) -> Iterator[ZfsPoolUsage]:
     for node, row in reader.fetch_node_rows(ZFS_POOLS, nodes):
-        fullness = share(parse_int(row.get("alloc")), parse_int(row.get("size")))
-        yield ZfsPoolUsage(node, sanitize(row.get("name")), fullness)
+        yield _parse_pool_usage(node, row)
+
+
+def _parse_pool_usage(node: str, row: ZfsPoolRow) -> ZfsPoolUsage:
+    fullness = share(parse_int(row.get("alloc")), parse_int(row.get("size")))
+    return ZfsPoolUsage(node, sanitize(row.get("name")), fullness)
 
 
 def fetch_nearly_full_zfs_pools(
     reader: ClusterReader, nodes: Collection[str]
 ) -> list[ZfsPoolUsage]:
-    pools = fetch_zfs_pool_usages(reader, nodes)
-    return [pool for pool in pools if pool.fullness >= ZFS_POOL_NOTICE_RATIO]
+    """A pool stays nearly full while its node's list does not arrive."""
+    pools = list(fetch_zfs_pool_usages(reader, nodes))
+    pools += (_parse_pool_usage(node, row) for node, row in _fetch_old_pool_rows(reader, nodes))
+    pools = [pool for pool in pools if pool.fullness >= ZFS_POOL_NOTICE_RATIO]
+    for pool in pools:
+        reader.gaps.mark_outdated(POOLS_GAP_LABEL, pool.node)  # only if the list has a gap
+    return pools
 
 
 def iter_leaf_devices(group: DeviceTree) -> Iterator[DeviceTree]:

@@ -26,8 +26,9 @@ class ReplicationJob(TypedDict, total=False):
     remove_job: str
 
 
+# It is always sent anew. The cache keeps the response only for `get_cached_response`.
 REPLICATION_JOBS: Endpoint[list[ReplicationJob]] = Endpoint(
-    "cluster/replication", "replication jobs", DETAIL_TIMEOUT
+    "cluster/replication", "replication jobs", DETAIL_TIMEOUT, Ttl.LAST_KNOWN, max_age=0
 )
 # To respond, a node takes a cluster-wide lock. Without quorum, it waits 10 s for that lock.
 # Proxmox retries a failed job after 5, 10 and 15 minutes, then every 30 minutes.

@@ -3,8 +3,10 @@
 import math
 
 from ...models import Machine
+from ...text.period import Span
 from ..tasks.log_details import CLONE_TYPES
-from ..tasks.logs import fetch_log_details
+from ..tasks.logs import fetch_log_details, probe_log_details_lost
+from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .lifetimes import get_lifetime
 
@@ -18,14 +20,24 @@ def fetch_cloned_ids(
 
     None stands for an ID that is unknown, because the log lacks it or was not read.
     """
-    clones = [
+    clones = _list_clones(history, machine, since, until)
+    ids = {log.new_vm_id for log in fetch_log_details(history.reader, clones[:MAX_CLONE_LOGS])}
+    return ids | {None} if len(clones) > MAX_CLONE_LOGS else ids
+
+
+def probe_clone_log_lost(history: TaskHistory, machine: Machine, period: Span) -> bool:
+    """Whether a request of `fetch_cloned_ids` got no response."""
+    clones = _list_clones(history, machine, *period)[:MAX_CLONE_LOGS]
+    return any(probe_log_details_lost(history.reader, clone) for clone in clones)
+
+
+def _list_clones(history: TaskHistory, machine: Machine, since: float, until: float) -> list[Task]:
+    return [
         task
         for task in history.list_tasks_active_since(since, CLONE_TYPES)
         if task.start_time <= until and not task.failed
         if task.guest_type == machine.type and task.vm_id != machine.vm_id
     ]
-    ids = {log.new_vm_id for log in fetch_log_details(history.reader, clones[:MAX_CLONE_LOGS])}
-    return ids | {None} if len(clones) > MAX_CLONE_LOGS else ids
 
 
 def probe_created_after(history: TaskHistory, machine: Machine, time: float) -> bool:

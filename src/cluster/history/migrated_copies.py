@@ -14,10 +14,11 @@ import math
 from collections.abc import Sequence
 
 from ...models import Machine
+from ...text.period import Span
 from ..tasks.logs import fetch_log_details, probe_log_details_lost
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .clones import fetch_cloned_ids
+from .clones import fetch_cloned_ids, probe_clone_log_lost
 from .lifetimes import (
     INCOMING_MIGRATION_TYPES,
     LIFECYCLE_TYPES,
@@ -50,9 +51,15 @@ def probe_copy_or_clone(history: TaskHistory, machine: Machine) -> bool:
 
 
 def probe_migration_unread(history: TaskHistory, machine: Machine) -> bool:
-    """Whether the log that would tell a copy from a machine that has come back did not arrive."""
+    """Whether a log did not arrive that would tell a copy from a clone or a returned machine."""
     migration = find_migration_without_move(machine, get_lifetime(history, machine).tasks)
-    if not (migration and probe_log_details_lost(history.reader, migration)):
+    if not migration:
+        return False
+    if probe_copy_or_clone(history, machine):
+        return probe_clone_log_lost(
+            history, machine, _find_free_period(history, machine, migration)
+        )
+    if not probe_log_details_lost(history.reader, migration):
         return False
     return machine.vm_id not in _fetch_ids_cloned_after(history, machine, migration)
 
@@ -81,13 +88,17 @@ def _fetch_departure(history: TaskHistory, machine: Machine) -> Task | None:
 def _fetch_ids_cloned_after(
     history: TaskHistory, machine: Machine, migration: Task
 ) -> set[int | None]:
-    """Only the clones before the machine's next task count. From then on, its ID was not free."""
+    return fetch_cloned_ids(history, machine, *_find_free_period(history, machine, migration))
+
+
+def _find_free_period(history: TaskHistory, machine: Machine, migration: Task) -> Span:
+    """Return when a clone may have taken the ID: from the migration until the ID's next task."""
     later_times = (
         task.start_time
         for task in get_lifetime(history, machine).tasks
         if task.start_time > migration.end_time and task.succeeded and task.guest_type
     )
-    return fetch_cloned_ids(history, machine, migration.end_time, next(later_times, math.inf))
+    return Span(migration.end_time, next(later_times, math.inf))
 
 
 def find_migration_without_move(machine: Machine, tasks: Sequence[Task]) -> Task | None:

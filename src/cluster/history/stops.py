@@ -455,10 +455,10 @@ def probe_hibernated(history: TaskHistory, stop: Stop) -> bool:
     """Whether a VM has the lock of a hibernation, and is not known to have run since.
 
     A resume that cannot free the saved memory leaves the lock on a running VM (`vm_start_nolock` in
-    QemuServer.pm). A VM never hibernates without a task, so a stop without one is none.
+    QemuServer.pm). A VM never hibernates without its task, so any other stop is none.
     """
     machine = stop.machine
-    if machine.lock != "suspended":
+    if machine.lock != "suspended" or (stop.task and stop.task.type in STOP_TYPES):
         return False
     if not (stop.window and (stop.time or stop.run in fetch_runs(history, machine))):
         return True

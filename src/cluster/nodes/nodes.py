@@ -11,7 +11,7 @@ from ...text.sanitize import sanitize
 from ...transport.deadlines import LIST_TIMEOUT
 from ...transport.endpoint import NO_GAP, PROBE_TIMEOUT, Endpoint
 from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, ClusterStatusRow
-from ...transport.errors import WithheldError, is_timeout
+from ...transport.errors import OutOfTimeError, WithheldError, is_timeout
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
 from ..disks.disks import ZFS_POOLS
@@ -116,7 +116,9 @@ def probe_hung(reader: ClusterReader, node: str, path: str) -> bool:
     """After a timeout, send a request for the API path alone. Return True if it times out too.
 
     The first timeout proves nothing: the request may have waited behind a slow one in its worker.
+    It stands if the call has no time left for a second request.
     """
     # The parser makes it a new request, even if this call has requested the path before.
     endpoint = Endpoint(path, NO_GAP, LIST_TIMEOUT - PROBE_TIMEOUT, parse=bool)
-    return is_timeout(reader.fetch(endpoint, node))
+    error = reader.fetch_error(endpoint, node)
+    return is_timeout(error) or isinstance(error, OutOfTimeError)

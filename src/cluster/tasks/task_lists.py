@@ -13,7 +13,7 @@ from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.reader import ClusterReader
+from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ...transport.values import parse_rows
 from .logs import fetch_vzdump_logs
 from .task import Task, parse_task
@@ -247,15 +247,15 @@ def fetch_history(
 ) -> TaskHistory:
     """Fetch /cluster/tasks, unless `latest` has them, and the full task lists of the nodes."""
     reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
-    recent = [
-        task
-        for task in latest or reader.fetch_list(CLUSTER_TASKS)
-        if not (task.is_running and _probe_orphaned_task(reader, task))
-    ]
+    listed = latest or reader.fetch_list(CLUSTER_TASKS)
+    running = [task for task in listed if task.is_running]
+    # All requests are sent together, so that the waits for hung nodes do not add up.
+    reader.prefetch(OPTIONAL_NODE_STATUS, nodes={task.node for task in running})
     # While pvestatd is stopped, a finished backup stays listed as running. Its log shows the end.
-    backups = [task for task in recent if task.is_running and task.type == "vzdump" and task.upid]
+    backups = [task for task in running if task.type == "vzdump" and task.upid]
     logs = fetch_vzdump_logs(reader, backups, NO_GAP)
-    recent = [logs[task].task if task in logs else task for task in recent]
+    orphans = {task for task in running if _probe_orphaned_task(reader, task)}
+    recent = [logs[task].task if task in logs else task for task in listed if task not in orphans]
     waiting = [task for task, log in logs.items() if log.is_waiting]
     indexes = _fetch_indexes(reader, nodes)
     return TaskHistory(reader, recent, indexes, waiting, horizon)
@@ -312,7 +312,8 @@ def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task] |
 
     Returns None if the request fails.
     """
-    path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit=20"
+    limit = 2000 if machine.lock == "suspended" else 20  # many consoles can follow a resume
+    path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit={limit}"
     tasks = reader.fetch(Endpoint(path, timeout=5.0, parse=parse_tasks))
     if isinstance(tasks, ProxmoxError):
         return None

@@ -12,6 +12,7 @@ from ....cluster.disks.disks import (
     ZFS_POOLS,
     DeviceTree,
     ZfsPool,
+    fetch_last_known_zfs_pools,
     fetch_nearly_full_zfs_pools,
     fetch_zfs_pools,
     iter_zfs_devices,
@@ -72,8 +73,10 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
     pools = fetch_zfs_pools(reader, context.online)
     is_healthy = all(pool.details for pool in pools)
-    for pool in pools:
+    for pool in fetch_last_known_zfs_pools(reader, context.online):
         if problem := _describe_pool_problem(pool):
+            if pool.late_subject:
+                reader.gaps.mark_outdated(pool.late_subject, pool.node)
             text = join_present(
                 problem,
                 _describe_lost_redundancy(pool),

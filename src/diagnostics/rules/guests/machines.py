@@ -11,6 +11,7 @@ from ....text.formatting import format_percent, group_by, inflect
 from ....text.names import describe_shared_problem, join_machine_labels
 from ....text.sanitize import quote
 from ....transport.endpoints import PERMISSIONS, RESOURCES
+from ....transport.quorum import probe_may_lack_members
 from ....transport.reader import ClusterReader
 from ...explanations.machines import (
     HA_STATES,
@@ -156,7 +157,7 @@ def check_orphaned_machines(context: RuleContext) -> Iterator[Finding]:
     orphans = [
         machine for machine in context.fetch_machines() if machine.node not in context.reader.nodes
     ]
-    if orphans and context.fetch_quorum() is False:  # the queried node cannot see the others
+    if orphans and probe_may_lack_members(context.reader, context.reader.nodes):
         return
     for node, group in group_by(orphans, lambda machine: machine.node).items():
         if any(not machine.managed for machine in group):

@@ -11,7 +11,7 @@ from ....cluster.nodes.votes import (
 from ....text.formatting import join_truncated
 from ....text.sanitize import quote, sanitize
 from ....transport.endpoints import HA_STATUS
-from ....transport.quorum import QUORUM_ENDPOINTS, fetch_nodes_with_active_watchdog, fetch_quorum
+from ....transport.quorum import QUORUM_ENDPOINTS, fetch_nodes_with_active_watchdog, probe_isolated
 from ...explanations.machines import build_isolated_node_error
 from ...explanations.quorum import FORCED_QUORUM_WARNING, explain_two_vote_exceptions
 from ..base import Finding, Rule, RuleContext, Severity, Topic
@@ -26,15 +26,14 @@ NO_QUORUM_EFFECTS = (
 
 def check_quorum(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    cluster_name, quorate = fetch_quorum(reader)
-    if quorate is not False:
+    if context.fetch_quorum() is not False:
         return
-    if cluster_name:
-        cause = "The cluster has NO QUORUM, so no machine can start."
-        advice = f"Run pvecm status on a node. {FORCED_QUORUM_WARNING}"
-    else:
+    if probe_isolated(reader, reader.nodes):
         error = build_isolated_node_error(reader.nodes)
         cause, advice = error.cause, error.advice
+    else:
+        cause = "The cluster has NO QUORUM, so no machine can start."
+        advice = f"Run pvecm status on a node. {FORCED_QUORUM_WARNING}"
     text = f"{cause} {NO_QUORUM_EFFECTS} {advice}"
     if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
         text += (

@@ -1,0 +1,187 @@
+"""Test each refusal of a power action, also with each of its requests late or lost.
+
+The action must still be refused, or its answer must say what was not checked, or the reference must
+list that limit. To cover a new refusal, add it to REFUSALS.
+"""
+
+import os
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from src.models import ProxmoxError
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import add_task_at
+from tests.support.faults import delay_response
+from tests.support.overrides import ensure_response, set_machine, set_response, set_row
+from tests.support.power_states import (
+    FAILED_RESUME,
+    HIBERNATED,
+    LOST_DISK,
+    MIGRATED,
+    RUNNING,
+    STOPPED,
+    VM,
+    accept_action,
+    set_ha_state,
+)
+from tests.support.scenarios import healthy_recording
+from tests.support.tasks import DAY
+
+SAMPLE_SIZE = int(os.environ.get("REFUSAL_CASES", "6"))  # for each refusal
+FAULTS = {
+    "2 s": {"seconds": 2},
+    "5.5 s": {"seconds": 5.5},
+    "9.5 s": {"seconds": 9.5},
+    "hangs": {"hangs": True},
+    "not forwarded": {"status": 595, "reason": "No route to host", "data": None},
+}
+NO_QUORUM = (
+    set_row("/cluster/status", "type", "cluster", quorate=0),
+    set_row("/cluster/ha/status/current", "type", "quorum", quorate=0),
+)
+OLD_DISK = set_response(f"{VM}/pending", [{"key": "scsi1", "value": "old:100/vm-100-disk-0.raw"}])
+MAY_SEE_OLD = set_response(
+    "/access/permissions?path=/storage/old", {"/storage/old": {"Datastore.Audit": 1}}
+)
+
+
+class Refusal(NamedTuple):
+    """`limits` has the requests whose failure lets the action pass, as the reference says."""
+
+    action: str
+    phrase: str
+    overrides: tuple
+    limits: tuple[str, ...] = ()
+
+
+def run_task(task_type):
+    return add_task_at(0, task_type, 100, status=None)
+
+
+REFUSALS = {
+    "a template": Refusal("start", "template", (STOPPED, set_machine("qemu/100", template=1))),
+    "a lock": Refusal("shutdown", "lock", (set_machine("qemu/100", lock="snapshot"),)),
+    "a paused VM": Refusal("reboot", "paused", (set_machine("qemu/100", status="paused"),)),
+    "a stopped VM": Refusal("reboot", "is stopped", (STOPPED,)),
+    "another action": Refusal("reboot", "in progress", (run_task("qmshutdown"),)),
+    "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
+    "HA is stopping it": Refusal("start", "HA is stopping", (set_ha_state("request_stop"),)),
+    "HA is moving it": Refusal("reboot", "HA is moving", (set_ha_state("migrate"),)),
+    "HA has given up": Refusal("reboot", "state error", (set_ha_state("error"),)),
+    "HA and a reboot": Refusal("stop", "its lock", (set_ha_state("started"), run_task("qmreboot"))),
+    "no quorum": Refusal("reboot", "no quorum", NO_QUORUM),
+    "a copy": Refusal("start", "must stay off", MIGRATED),
+    "a locked copy": Refusal(
+        "start", "must stay off", (*MIGRATED, set_machine("qemu/100", lock="migrate"))
+    ),
+    "a copy and a clone": Refusal(
+        "start",
+        "must stay off",
+        (
+            *MIGRATED,
+            add_task_at(-DAY, "qmclone", 900, log=["creating a clone of VM 900 with ID 9"]),
+        ),
+    ),
+    "outdated memory": Refusal("start", "older than the disks", (*HIBERNATED, FAILED_RESUME)),
+    "a removed storage": Refusal(
+        "reboot", "does not exist", (OLD_DISK, MAY_SEE_OLD), ("/pending", "/storage")
+    ),
+    "a lost disk": Refusal("reboot", "does not list", LOST_DISK, ("/pending", "/disks/")),
+}
+
+
+def try_action(patch, refusal, *faults):
+    """Return the answer, and the replay that has served it."""
+    overrides = (RUNNING, *refusal.overrides, accept_action(refusal.action), *faults)
+    cluster = ChangingCluster(healthy_recording(*overrides))
+    with patch.context() as context:
+        cluster.start(context)
+        try:
+            text = new_client().set_machine_state("pve1", 100, refusal.action).message
+        except ProxmoxError as error:
+            text = str(error)
+    assert cluster.clock.now <= 50.1
+    return text, cluster
+
+
+def break_request(cluster, path, fault):
+    """The response can be a derived one, which only the replay knows."""
+    response = cluster._look_up_get(path)[0] | FAULTS[fault]
+    return lambda recorded: recorded["before"].update({path: response})
+
+
+@pytest.mark.parametrize("name", REFUSALS)
+def test_a_late_or_lost_response_does_not_silently_skip_a_refusal(monkeypatch, name):
+    refusal = REFUSALS[name]
+    text, healthy = try_action(monkeypatch, refusal)
+    assert (refusal.phrase in text, healthy.posts) == (True, [])
+    cases = [(path, fault) for path in healthy.source_by_path for fault in FAULTS]
+    for path, fault in Random(name).sample(cases, min(SAMPLE_SIZE, len(cases))):
+        text, cluster = try_action(monkeypatch, refusal, break_request(healthy, path, fault))
+        is_listed = fault != "2 s" and any(limit in path for limit in refusal.limits)
+        assert not cluster.posts or "Not checked" in text or is_listed, (path, fault, text)
+
+
+def hang_nodes_with_backups(count):
+    overrides = []
+    for number in range(count):
+        node = f"hung{number}"
+        overrides.append(set_row("/nodes", "node", node, status="online"))
+        overrides.append(add_task_at(0, "vzdump", node=node, status=None))
+        overrides += [delay_response(f"/nodes/{node}/{path}", 60) for path in ("status", "lxc")]
+    return overrides
+
+
+def hang_task_list(recorded):
+    """Only the node's whole list hangs, and /cluster/tasks has newer tasks."""
+    node_list = ensure_response(recorded, "/nodes/pve1/tasks?source=all")
+    own = [row for row in node_list["data"] if row.get("id") == "100"]
+    set_response("/nodes/pve1/tasks?source=all&vmid=100", own)(recorded)
+    set_response("/cluster/tasks", [])(recorded)
+    node_list["hangs"] = True
+
+
+@pytest.mark.parametrize(
+    ("name", "faults", "phrase"),
+    [
+        ("a copy", hang_nodes_with_backups(6), "must stay off"),
+        ("a copy", [hang_task_list], "Try again in a minute"),
+        (
+            "a lost disk",
+            [
+                delay_response(f"/nodes/pve1/disks/{path}", 2)
+                for path in ("lvm", "list?skipsmart=1")
+            ],
+            "does not list",
+        ),
+    ],
+    ids=["six hung nodes", "a late task list", "two slow disk queries"],
+)
+def test_several_slow_requests_do_not_skip_a_refusal(monkeypatch, name, faults, phrase):
+    text, cluster = try_action(monkeypatch, REFUSALS[name], *faults)
+    assert (phrase in text, cluster.posts) == (True, [])
+
+
+def test_a_start_says_that_it_could_not_look_for_a_copy(monkeypatch):
+    late = delay_response("/nodes/pve1/tasks?source=all", 5.5)
+    text, cluster = try_action(monkeypatch, REFUSALS["a copy"], late)
+    assert len(cluster.posts) == 1
+    assert text.endswith("or whether it is the copy that a migration to another cluster has left.")
+
+
+@pytest.mark.parametrize(
+    ("change", "phrase"),
+    [({"lock": "backup"}, "lock"), ({"ha": {"managed": 1, "state": "migrate"}}, "HA is moving")],
+)
+def test_what_changes_during_slow_checks_is_refused(monkeypatch, change, phrase):
+    def change_after_a_second(recorded):
+        status = {"status": 200, "data": {"vmid": 100, "status": "running", "uptime": 600}}
+        recorded["before"][f"{VM}/status/current"] = status
+        later = {"t": 1, "path": f"{VM}/status/current", "data": status["data"] | change}
+        recorded["after"] = [status | later]
+
+    slow = delay_response(f"{VM}/pending", 2)
+    text, cluster = try_action(monkeypatch, Refusal("reboot", "", ()), slow, change_after_a_second)
+    assert (phrase in text, cluster.posts) == (True, [])

@@ -1,0 +1,37 @@
+"""States of VM 100 in the healthy cluster, for the tests of what a power action refuses."""
+
+from tests.support.events import add_task_at
+from tests.support.overrides import set_machine, set_response
+from tests.support.scenarios import NOW
+from tests.support.tasks import DAY
+
+VM = "/nodes/pve1/qemu/100"
+RUNNING = set_machine("qemu/100", status="running", uptime=600)
+STOPPED = set_machine("qemu/100", status="stopped", uptime=0)
+REMOTE_LOG = ["remote: started tunnel worker 'UPID:pve2:1:1:1:qmtunnel:100:root@pam:'"]
+MIGRATED = (STOPPED, add_task_at(-2 * DAY, "qmigrate", 100, log=REMOTE_LOG))
+LOCKED_AS_HIBERNATED = (STOPPED, set_machine("qemu/100", lock="suspended"))
+HIBERNATED = (*LOCKED_AS_HIBERNATED, add_task_at(-2 * DAY, "qmsuspend", 100))
+RESUME_LOG = ["Resuming suspended VM", "Resumed VM, removing state"]
+FAILED_RESUME = add_task_at(-DAY, "qmstart", 100, status="got timeout", log=RESUME_LOG)
+LOST_DISK = (
+    set_response(f"{VM}/pending", [{"key": "scsi2", "value": "/dev/disk/by-id/ata-ST4000_LOST"}]),
+    set_response("/nodes/pve1/disks/list?skipsmart=1", [{"devpath": "/dev/sda", "serial": "HERE"}]),
+)
+
+
+def set_ha_state(state, machine="qemu/100"):
+    return set_machine(machine, hastate=state, ha={"managed": 1, "state": state})
+
+
+def accept_action(action):
+    """Let the POST succeed. Its task then fails, which ends the call soon."""
+    upid = f"UPID:pve1:00000001:00000001:{NOW:08X}:qm{action}:100:mcp@pve!mcp-token:"
+    ending = {"status": "stopped", "exitstatus": "got timeout"}
+
+    def override(recorded):
+        recorded["post"] = {"path": f"{VM}/status/{action}", "body": {}}
+        recorded["post"] |= {"status": 200, "data": upid}
+        set_response(f"/nodes/pve1/tasks/{upid}/status", ending)(recorded)
+
+    return override

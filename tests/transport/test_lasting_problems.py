@@ -1,0 +1,133 @@
+"""Test the problems that outlast a timeout: each one, after an earlier call, against each request.
+
+To cover another problem, add it to PROBLEMS.
+"""
+
+import os
+from random import Random
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import REPLICATION_JOBS
+from tests.support.overrides import set_response, use_health_recording
+from tests.support.scenarios import healthy_recording
+from tests.support.tasks import HOUR
+
+SAMPLE_SIZE = int(os.environ.get("HANG_CASES", "2"))  # for each problem, besides its own requests
+POOLS = "/nodes/pve1/disks/zfs"
+POOL = f"{POOLS}/tank"
+HA_STATUS = "/cluster/ha/status/current"
+
+
+def set_pool(state="ONLINE", errors="No known data errors", alloc=10):
+    second = "ONLINE" if state == "ONLINE" else "FAULTED"
+    disks = [
+        {"name": name, "leaf": 1, "state": disk_state}
+        for name, disk_state in (("/dev/sda", "ONLINE"), ("/dev/sdb", second))
+    ]
+    mirror = {"name": "mirror-0", "state": state, "children": disks}
+    tree = {"name": "tank", "state": state, "children": [mirror]}
+    return (
+        set_response(POOLS, [{"name": "tank", "health": state, "size": 100, "alloc": alloc}]),
+        set_response(POOL, {"name": "tank", "state": state, "errors": errors, "children": [tree]}),
+    )
+
+
+FAILING_DISK = {"devpath": "/dev/sdx", "health": "FAILED!", "serial": "S1"}
+THIN_POOL = {"lv": "data", "vg": "pve", "lv_size": 100, "metadata_size": 100, "metadata_used": 95}
+PROBLEMS = {  # how the finding begins, a part of the paths that show the problem, and the state
+    "a degraded pool": ('CRITICAL: ZFS pool "tank"', "/zfs", set_pool("DEGRADED")),
+    "damaged files": ('CRITICAL: ZFS pool "tank"', "/zfs", set_pool(errors="3 data errors")),
+    "a full pool": ('WARNING: ZFS pool "tank"', "/zfs", set_pool(alloc=95)),
+    "a failing disk": (
+        "WARNING: Disk /dev/sdx",
+        "/disks/list",
+        [set_response("/nodes/pve1/disks/list", [FAILING_DISK])],
+    ),
+    "a thin pool": (
+        "WARNING: The metadata",
+        "/lvmthin",
+        [set_response("/nodes/pve1/disks/lvmthin", [THIN_POOL])],
+    ),
+    "a service": (
+        "WARNING: Service",
+        "/services",
+        [use_health_recording("services", "pvestatd fails")],
+    ),
+    "replication": (
+        "WARNING: 3 replication jobs",
+        "/replication",
+        [REPLICATION_JOBS, use_health_recording("replication", "failing")],
+    ),
+}
+
+
+class Server:
+    """One client, whose calls are so far apart that no cached response is current."""
+
+    def __init__(self, patch, *overrides):
+        self.cluster = ChangingCluster(healthy_recording(*overrides))
+        self.cluster.start(patch)
+        self.client = new_client()
+
+    def call(self, hanging=""):
+        self.cluster.clock.sleep(7 * HOUR)
+        if hanging:
+            self.cluster.before[hanging] = {"status": 200, "hangs": True}
+        return self.client.get_overview()
+
+
+def has_finding(overview, beginning):
+    return any(line.startswith(beginning) for line in overview.attention)
+
+
+@pytest.mark.parametrize("name", PROBLEMS)
+def test_a_known_problem_outlasts_any_request_that_hangs(monkeypatch, name):
+    beginning, own_path, state = PROBLEMS[name]
+    with monkeypatch.context() as patch:
+        server = Server(patch, *state)
+        assert has_finding(server.call(), beginning)
+    paths = [p for p in server.cluster.source_by_path if p != "/nodes"]  # that one ends the call
+    paths = [p for p in paths if not p.startswith(("/nodes/pve2", "/nodes/pve3"))]
+    own = [path for path in paths if own_path in path]
+    for path in dict.fromkeys(own + Random(name).sample(paths, min(SAMPLE_SIZE, len(paths)))):
+        with monkeypatch.context() as patch:
+            server = Server(patch, *state)
+            server.call()
+            assert has_finding(server.call(hanging=path), beginning), path
+
+
+@pytest.mark.parametrize(
+    ("path", "subject"), [(POOLS, "ZFS pools"), (POOL, "errors of ZFS pool tank")]
+)
+def test_a_pools_old_state_is_called_old_for_as_long_as_it_stands_in(monkeypatch, path, subject):
+    server = Server(monkeypatch, *set_pool("DEGRADED"))
+    server.call()
+    for _ in range(2):
+        overview = server.call(hanging=path)
+        assert has_finding(overview, 'CRITICAL: ZFS pool "tank"')
+        (gap,) = (line for line in overview.not_seen if subject in line)
+        assert gap.endswith("any figures shown are old")
+
+
+@pytest.mark.parametrize(
+    ("path", "was_seen_repaired"), [(POOL, False), (POOL, True), (POOLS, True)]
+)
+def test_a_repaired_pool_does_not_return(monkeypatch, path, was_seen_repaired):
+    server = Server(monkeypatch, *set_pool("DEGRADED"))
+    server.call()
+    server.cluster.change_to(healthy_recording(*set_pool()))
+    if was_seen_repaired:
+        server.call()
+    overview = server.call(hanging=path)
+    assert "tank" not in " ".join(overview.attention + overview.good_news)
+
+
+def test_an_old_list_of_pools_does_not_pass_for_the_nodes_probe(monkeypatch):
+    server = Server(monkeypatch, *set_pool("DEGRADED"))
+    server.call()
+    server.cluster.before["/nodes/pve1/lxc"]["hangs"] = True
+    overview = server.call(hanging=POOLS)
+    assert has_finding(overview, "CRITICAL: Node pve1 is")
+    assert has_finding(overview, 'CRITICAL: ZFS pool "tank"')
