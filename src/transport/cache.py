@@ -13,7 +13,7 @@ from threading import Lock
 from typing import Any, NamedTuple
 
 from ..text.times import DAY, HOUR, MINUTE
-from .endpoint import DETAIL_TIMEOUT, CacheKey, Cost, Endpoint
+from .endpoint import CacheKey, Cost, Endpoint
 from .errors import WithheldError, is_dropped, is_timeout
 
 
@@ -37,7 +37,8 @@ class Ttl:
     TIME_ZONE = 10 * MINUTE
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
-    RECENT_DISK_LIST = 10 * MINUTE  # in list_storage, and for a failing disk that is slow to query
+    RECENT_DISK_LIST = 10 * MINUTE  # in list_storage
+    SLOW_PROBLEM = 10 * MINUTE  # a response that shows a problem, if its request was slow
     BACKUP_VOLUMES = HOUR
     CEPH_HOSTS = HOUR
     CERTIFICATES = HOUR
@@ -116,8 +117,8 @@ class _Entry:
             return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
         if not self.endpoint.shows_problem(response.result()):
             return self.endpoint.cache_ttl
-        # A problem is checked again by the next call, unless the SMART query was slow.
-        return Ttl.RECENT_DISK_LIST if wakes_disks and self.duration > DETAIL_TIMEOUT else 0
+        # A problem is checked again by the next call, unless the request was slow.
+        return Ttl.SLOW_PROBLEM if self.duration > self.endpoint.slow_after else 0
 
 
 class ResponseCache:

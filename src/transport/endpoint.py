@@ -1,5 +1,6 @@
 """A GET endpoint of the Proxmox VE API, with its timeout and cache policy."""
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
@@ -45,6 +46,7 @@ class Endpoint(Generic[T_co]):
         shows_problem: Tests whether a response shows a problem. Such a response is not reused.
         shows_lasting_problem: The same for a problem that need not be checked at every call. Such
             a response is reused. Both kinds stand in for a later one that is lost or withheld.
+        slow_after: A response that shows a problem is reused for a while if it took more seconds.
         follow_up: Called with the Api, the node and each new response, before it is parsed. It can
             start requests that may be sent only together with this one.
     """
@@ -61,6 +63,7 @@ class Endpoint(Generic[T_co]):
     parse: Callable[[Any], T_co] = lambda data: data
     shows_problem: Callable[[Any], bool] = lambda response: False
     shows_lasting_problem: Callable[[Any], bool] = lambda response: False
+    slow_after: float = math.inf
     follow_up: Callable[[Any, str, Any], None] | None = None
 
     def for_node(self, node: str) -> "Endpoint[T_co]":

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import ROOT, add_task_at
-from tests.support.faults import PVE1_STATUS, add_finished_task
+from tests.support.faults import PVE1_STATUS, add_finished_task, delay_response
 from tests.support.mcp_client import Patch, call_tool
 from tests.support.overrides import apply_to_all_nodes, set_response, set_row, use_health_recording
 from tests.support.replay import Row, load_recording
@@ -119,6 +119,37 @@ def test_pending_updates_say_that_other_packages_were_not_checked(ask):
     text = ask(use_health_recording("updates", "updates wait")).text
     assert "Updates page. Only Proxmox's own packages were checked" in text
     assert "no newer" not in text
+
+
+def set_package(name, installed, available):
+    versions = {"CurrentState": "Installed", "OldVersion": installed, "Version": available}
+    return set_row("/nodes/pve1/apt/versions", "Package", name, **versions)
+
+
+@pytest.mark.parametrize(
+    ("seconds", "pause", "is_read_anew"),
+    [(1, 5, True), (2.5, 500, False), (2.5, 700, True), (5, 500, False)],
+    ids=["fast", "slow", "slow, ten minutes ago", "after its timeout"],
+)
+def test_pending_updates_are_read_anew_unless_that_was_slow(
+    monkeypatch, seconds, pause, is_read_anew
+):
+    manager = set_row(
+        "/nodes/pve1/apt/versions", "Package", "pve-manager", ManagerVersion="9.2.11/1"
+    )
+    base = set_package("pve-manager", "9.2.11", "9.2.11"), manager
+    delay = delay_response("/nodes/pve1/apt/versions", seconds)
+    cluster = ChangingCluster(healthy_recording(*base, set_package("qemu-server", "1", "2"), delay))
+    cluster.start(monkeypatch)
+    client = new_client()
+    client.get_overview()
+    kernel = set_package("proxmox-kernel-7.9.9-1-pve-signed", "1", "1")
+    running = set_response(PVE1_STATUS, UPDATED_VERSIONS | {"pveversion": "pve-manager/9.2.11/1"})
+    cluster.change_to(healthy_recording(*base, kernel, running))
+    cluster.clock.sleep(pause)
+    problems = " ".join(client.get_overview().attention)
+    assert ("Kernel 7.9.9-1-pve is installed" in problems) is is_read_anew
+    assert ("Updates are available" in problems) is not is_read_anew
 
 
 def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):

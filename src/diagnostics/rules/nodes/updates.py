@@ -53,7 +53,8 @@ PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
     "updates",
     timeout=DETAIL_TIMEOUT,
     cache_ttl=Ttl.PACKAGES,
-    shows_problem=lambda rows: _lacks_repository(parse_rows(rows)),
+    shows_problem=lambda rows: _shows_problem(parse_rows(rows)),
+    slow_after=2.0,
 )
 
 
@@ -91,6 +92,15 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
             "Proxmox packages."
         )
         yield Finding(Severity.OK, f"{text} {SCOPE_NOTE}")
+
+
+def _shows_problem(packages: list[PackageRow]) -> bool:
+    return _lacks_repository(packages) or any(map(_has_update, packages))
+
+
+def _has_update(package: PackageRow) -> bool:
+    is_installed = package.get("CurrentState") == "Installed"
+    return is_installed and package.get("Version") != package.get("OldVersion")
 
 
 def _lacks_repository(packages: Iterable[PackageRow]) -> bool:
@@ -163,7 +173,7 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
         (node, name)
         for node, packages in packages_by_node.items()
         for name, package in packages.items()
-        if package.get("Version") != package.get("OldVersion")
+        if _has_update(package)
     ]
     if pending:
         nodes = sorted({node for node, _ in pending})
