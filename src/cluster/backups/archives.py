@@ -14,7 +14,7 @@ from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import DEFAULT_STORAGE
 from ..storage.storages import StorageEndpoint, fetch_merged_storages, list_node_storages
-from ..tasks.backup_targets import DEFAULT_TARGET, get_storage_name
+from ..tasks.backup_targets import DEFAULT_TARGET
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from .backups import BackupJobRow, fetch_enabled_jobs, get_job_target, job_includes_machine
@@ -81,7 +81,7 @@ def _index_guests(
         target = get_job_target(job)
         for machine in filter(partial(job_includes_machine, job), machines):
             is_local = target == DEFAULT_TARGET and machine.node in nodes_with_local_default
-            storage = DEFAULT_STORAGE if is_local else get_storage_name(target)
+            storage = DEFAULT_STORAGE if is_local else target.storage
             guests.setdefault((machine.vm_id, storage), Guest(machine, [], [])).jobs.append(job)
     return guests
 

@@ -15,7 +15,13 @@ from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
 from ..history.lifetimes import was_on_node_at
-from ..tasks.backup_targets import DEFAULT_TARGET, parse_directory
+from ..tasks.backup_targets import (
+    DEFAULT_TARGET,
+    UNKNOWN_TARGET,
+    Target,
+    TargetKind,
+    parse_directory,
+)
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult, parse_storage_name
@@ -62,7 +68,7 @@ MAX_SCHEDULE_SEARCH_STEP = 3 * DAY  # one step crosses a weekend
 MAX_SCHEDULE_SEARCH_REQUESTS = 12
 MAX_SCHEDULER_DELAY = 10  # seconds after a full minute
 JOB_START_TOLERANCE = 2 * MINUTE  # from a job's due time until its task starts
-ANY_STORAGE = ""
+ANY_TARGET = UNKNOWN_TARGET  # in a search
 NO_BACKUP = BackupResult(0, "")
 
 
@@ -73,7 +79,7 @@ class BackupJob:
     id: str
     name: str  # the ID and the comment. Example: nightly ("Offsite copies")
     enabled: bool
-    target: str  # see tasks/backup_targets
+    target: Target
     machines: list[Machine]
     row: BackupJobRow
     due_times: frozenset[int]  # those of the last three months that Proxmox lists
@@ -97,7 +103,7 @@ class BackupJob:
         return self.target in log.targets or (is_unknown and self.was_last_due_for(log.task))
 
 
-DueBackups = dict[tuple[int, str], tuple[BackupJob, Machine]]  # by vm_id and target
+DueBackups = dict[tuple[int, Target], tuple[BackupJob, Machine]]  # by vm_id and target
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
@@ -198,7 +204,8 @@ def probe_backup_covered(
         return False
     if log and log.command:
         return command_includes_machine(log, machine)
-    target = parse_storage_name([task.status or ""]) or (log and log.target)
+    storage = parse_storage_name([task.status or ""])
+    target = Target(TargetKind.STORAGE, storage) if storage else log and log.target
     jobs = history.reader.fetch_list(BACKUP_JOBS)
     on_node = [job for job in jobs if job.get("node") in (None, "", task.node)]
     jobs = [job for job in on_node if get_job_target(job) == target] or jobs
@@ -218,10 +225,10 @@ def get_job_name(row: BackupJobRow) -> str:
     return sanitize(row.get("comment") or row.get("id"), 60)
 
 
-def get_job_target(row: BackupJobRow) -> str:
+def get_job_target(row: BackupJobRow) -> Target:
     if dumpdir := row.get("dumpdir"):
         return parse_directory(dumpdir)
-    return row.get("storage") or DEFAULT_TARGET
+    return Target(TargetKind.STORAGE, row["storage"]) if row.get("storage") else DEFAULT_TARGET
 
 
 def build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
@@ -322,7 +329,7 @@ def _parse_vm_ids(text: str | int | None) -> frozenset[int]:
 
 
 def get_backup_results(
-    logs: Iterable[BackupLog], vm_id: int, target: str = ANY_STORAGE
+    logs: Iterable[BackupLog], vm_id: int, target: Target = ANY_TARGET
 ) -> list[BackupResult]:
     """Return a machine's results from the given logs, optionally for only one target.
 
@@ -331,7 +338,7 @@ def get_backup_results(
     return [
         log.results[vm_id]
         for log in logs
-        if vm_id in log.results and (target == ANY_STORAGE or target in log.targets)
+        if vm_id in log.results and (target == ANY_TARGET or target in log.targets)
     ]
 
 

@@ -13,7 +13,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS, StorageConfig
 from ...transport.values import parse_bool, parse_int
-from ..tasks.backup_targets import LOCAL_AS_DEFAULT
+from ..tasks.backup_targets import LOCAL_AS_DEFAULT, Target
 from .backups import (
     BackupJobRow,
     fetch_enabled_jobs,
@@ -105,12 +105,12 @@ def _explain_setting(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
         types = {
             row.get("storage"): row.get("plugintype") for row in reader.fetch_list(CLUSTER_STORAGE)
         }
-        return _format_retention(retention, types.get(get_job_target(job)))
+        return _format_retention(retention, types.get(get_job_target(job).storage))
     if job.get("dumpdir"):
         return "sets no retention"
     if not (reads_storage and job.get("storage")):
         return "sets no retention (its storage may)"
-    storage = _fetch_storage_config(reader, get_job_target(job))
+    storage = _fetch_storage_config(reader, get_job_target(job).storage)
     if retention := _parse_retention(storage):
         name = quote(sanitize(storage["storage"], 80))
         setting = _format_retention(retention, storage.get("type"))
@@ -131,7 +131,7 @@ def _fetch_jobs_with_same_backups(
     ]
 
 
-def _may_be_same_target(first: str, second: str) -> bool:
+def _may_be_same_target(first: Target, second: Target) -> bool:
     return first == second or {first, second} == set(LOCAL_AS_DEFAULT)
 
 
@@ -147,7 +147,7 @@ def _fetch_retention(reader: ClusterReader, job: BackupJobRow, reads_storage: bo
     retention = _parse_job_retention(job)
     if retention or not reads_storage:
         return retention
-    return _parse_retention(_fetch_storage_config(reader, get_job_target(job)))
+    return _parse_retention(_fetch_storage_config(reader, get_job_target(job).storage))
 
 
 def _fetch_storage_config(reader: ClusterReader, name: str) -> StorageConfig:

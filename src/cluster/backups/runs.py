@@ -174,7 +174,7 @@ def _select_tasks_of_job(
         task: due
         for task, due in due_times.items()
         if not node or node == task.node
-        if target == DEFAULT_TARGET or storages.get(task.upid, "") in ("", target)
+        if target == DEFAULT_TARGET or storages.get(task.upid, "") in ("", target.storage)
     }
 
 

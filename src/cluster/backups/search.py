@@ -18,14 +18,14 @@ from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..history.lifetimes import get_lifetime, owns_backup
 from ..history.runs import list_backup_jobs
-from ..tasks.backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT
+from ..tasks.backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, Target
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
 from .backups import (
-    ANY_STORAGE,
+    ANY_TARGET,
     BACKUP_JOBS,
     BackupJob,
     DueBackups,
@@ -39,7 +39,7 @@ from .runs import fetch_runs_of_other_jobs
 # an hourly job for other machines leaves 24 logs between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
-Searches = dict[tuple[int, str], list[Task]]  # the unread tasks, by vm_id and target
+Searches = dict[tuple[int, Target], list[Task]]  # the unread tasks, by vm_id and target
 
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
@@ -88,7 +88,7 @@ def fetch_backup_logs(
     logs = _fetch_latest_logs(history.reader, tasks_by_vm_id.values())
     required = set(due)
     if on_any_storage or not due:
-        required.update((vm_id, ANY_STORAGE) for vm_id in tasks_by_vm_id)
+        required.update((vm_id, ANY_TARGET) for vm_id in tasks_by_vm_id)
     required |= _list_failures(logs, tasks_by_vm_id)  # each is reported with the last good backup
     searches = {(vm_id, target): tasks_by_vm_id[vm_id] for vm_id, target in required}
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=False)
@@ -119,7 +119,7 @@ def fetch_logs_of_last_results(
     return _filter_and_sort(history, logs, machines)
 
 
-def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, str]]:
+def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, Target]]:
     return {
         (vm_id, log.target)
         for log in logs.values()

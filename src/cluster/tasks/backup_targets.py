@@ -1,30 +1,41 @@
 """Where a backup is written: to a storage, to a directory, or to its node's default storage.
 
-A target is a storage's name, a directory's absolute path, or DEFAULT_TARGET. A backup that names
-neither goes where /etc/vzdump.conf says, and otherwise to "local". Only the path of its archive
-shows which.
+A backup that names neither a storage nor a directory goes where /etc/vzdump.conf says, and
+otherwise to "local". Only the path of its archive shows which. The present default, which the API
+could return, would not say where older backups went.
 """
 
 import posixpath
+from enum import IntEnum, auto
+from typing import NamedTuple
 
-from ...text.sanitize import quote, sanitize
 from ...transport.storage_config import DEFAULT_STORAGE
 
-DEFAULT_TARGET = "the node's default storage"  # no storage's name has a space
-LOCAL_AS_DEFAULT = (DEFAULT_STORAGE, DEFAULT_TARGET)  # two names of one target
+
+class TargetKind(IntEnum):
+    UNKNOWN = auto()  # the log does not show it, or the archive went to stdout
+    DIRECTORY = auto()
+    STORAGE = auto()
+    DEFAULT = auto()  # the node's default storage, whose name is unknown
 
 
-def parse_directory(dumpdir: str) -> str:
-    return posixpath.normpath(posixpath.join("/", dumpdir))
+class Target(NamedTuple):
+    """`name` is a storage's name or a directory's absolute path, and otherwise empty."""
+
+    kind: TargetKind
+    name: str = ""
+
+    @property
+    def storage(self) -> str:
+        """The name of the target's storage, or "" if it has none or the name is unknown."""
+        return self.name if self.kind is TargetKind.STORAGE else ""
 
 
-def get_storage_name(target: str) -> str:
-    """Return the name of the target's storage, or "" if it has none or the name is unknown."""
-    return "" if target == DEFAULT_TARGET or target.startswith("/") else target
+UNKNOWN_TARGET = Target(TargetKind.UNKNOWN)
+DEFAULT_TARGET = Target(TargetKind.DEFAULT)
+LOCAL_TARGET = Target(TargetKind.STORAGE, DEFAULT_STORAGE)
+LOCAL_AS_DEFAULT = (LOCAL_TARGET, DEFAULT_TARGET)  # two names of one target
 
 
-def format_target(target: str) -> str:
-    """Examples: storage "nas", directory "/mnt/usb", the node's default storage."""
-    if target == DEFAULT_TARGET:
-        return target
-    return f"{'storage' if get_storage_name(target) else 'directory'} {quote(sanitize(target))}"
+def parse_directory(dumpdir: str) -> Target:
+    return Target(TargetKind.DIRECTORY, posixpath.normpath(posixpath.join("/", dumpdir)))

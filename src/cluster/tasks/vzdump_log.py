@@ -10,7 +10,14 @@ from ...models import ProxmoxError
 from ...text.sanitize import sanitize
 from ...text.times import MINUTE
 from ...transport.values import parse_rows, parse_text
-from .backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, get_storage_name, parse_directory
+from .backup_targets import (
+    DEFAULT_TARGET,
+    LOCAL_AS_DEFAULT,
+    UNKNOWN_TARGET,
+    Target,
+    TargetKind,
+    parse_directory,
+)
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
 from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
@@ -117,7 +124,7 @@ class BackupLog(NamedTuple):
     """The parsed log of a backup task."""
 
     task: Task
-    targets: tuple[str, ...]  # the names of its target, the most exact first; none if unknown
+    targets: tuple[Target, ...]  # the names of its target, the most exact first; none if unknown
     results: dict[int, BackupResult]  # by vm_id
     error: str  # why the whole task failed; it may not have reached all of its machines
     stopped_ids: set[int]  # the machines that the backup shut down, or tried to (stop mode)
@@ -133,14 +140,13 @@ class BackupLog(NamedTuple):
     has_begun_archive: bool = False  # so the log shows whether that is on "local"
 
     @property
-    def target(self) -> str:
-        """Empty if the task wrote to stdout, or has not logged its target."""
-        return self.targets[0] if self.targets else ""
+    def target(self) -> Target:
+        return self.targets[0] if self.targets else UNKNOWN_TARGET
 
     @property
     def storage(self) -> str:
         """Empty unless the log names or proves a storage."""
-        return get_storage_name(self.target)
+        return self.target.storage
 
     @property
     def is_scheduled(self) -> bool:
@@ -202,10 +208,10 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     )
 
 
-def _parse_targets(command: str, lines: list[str], has_results: bool) -> tuple[str, ...]:
+def _parse_targets(command: str, lines: list[str], has_results: bool) -> tuple[Target, ...]:
     # vzdump activates its target before it logs the command. Later errors name a guest's storage.
     if storage := _find_first(STORAGE_OPTION, [command]) if command else parse_storage_name(lines):
-        return (storage,)
+        return (Target(TargetKind.STORAGE, storage),)
     if dumpdir := _find_first(DUMPDIR_OPTION, [command]):
         return (parse_directory(dumpdir.strip("'")),)
     if not has_results or STDOUT_LINE in lines:

@@ -11,7 +11,6 @@ from ...cluster.backups.retention import explain_retention
 from ...cluster.backups.runs import fetch_failed_runs, may_be_stuck
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
-from ...cluster.tasks.backup_targets import format_target
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Machine
@@ -20,6 +19,7 @@ from ...text.names import join_machine_names
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import DEFAULT_STORAGE
+from .backup_targets import format_target
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80

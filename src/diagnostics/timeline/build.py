@@ -9,6 +9,7 @@ from ...cluster.history.initiators import fetch_initiator
 from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.runs import list_backup_jobs
+from ...cluster.tasks.backup_targets import UNKNOWN_TARGET
 from ...cluster.tasks.task import ROOT_USER
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Importance
@@ -341,7 +342,11 @@ def _may_be_later_run(later: Entry, run: Entry) -> bool:
 
     A run has no job name if it failed early, or if its log was not read.
     """
-    if run.backup and later.backup and later.backup.target not in ("", *run.backup.targets):
+    if (
+        run.backup
+        and later.backup
+        and later.backup.target not in (UNKNOWN_TARGET, *run.backup.targets)
+    ):
         return False
     may_be_same_job = later.job == run.job or not (later.job and run.job)
     return may_be_same_job and later.end_time >= run.time

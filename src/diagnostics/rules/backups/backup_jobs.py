@@ -10,7 +10,6 @@ from ....cluster.backups.included_volumes import (
     parse_excluded_volumes,
 )
 from ....cluster.storage.storages import fetch_disabled_storage_names
-from ....cluster.tasks.backup_targets import get_storage_name
 from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine, ProxmoxError
 from ....text.formatting import group_by, inflect, join_present, join_truncated
@@ -71,7 +70,7 @@ def _check_job_storages(
     outcomes_by_target = group_by(outcomes, lambda outcome: outcome.target)
     for job in jobs:
         own = outcomes_by_target.get(job.target, [])
-        storage = get_storage_name(own[0].shown_target if own else job.target)
+        storage = (own[0].shown_target if own else job.target).storage
         if not storage or storage in storages:
             continue
         name = f"storage {quote(storage)}"

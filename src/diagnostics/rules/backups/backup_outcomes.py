@@ -23,12 +23,13 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ....cluster.backups.search import find_start_of_backup_record
 from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
-from ....cluster.tasks.backup_targets import format_target
+from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ....models import Machine
 from ....text.times import DAY, HOUR
+from ...explanations.backup_targets import format_target
 
 # A job's own task excuses the runs that it holds up, until it has outlasted both of these.
 OVERRUN_DURATION = 6 * HOUR
@@ -40,8 +41,8 @@ class BackupOutcome(NamedTuple):
     """The result of a machine's last backup to one target."""
 
     machine: Machine
-    target: str  # empty if the task failed before it logged its target
-    shown_target: str  # the same, but "local" if the logs prove that to be the default storage
+    target: Target  # unknown if the task failed before it logged its target
+    shown_target: Target  # the same, but "local" if the logs prove that to be the default storage
     last: BackupResult  # for a missed backup, `end_time` is when it was due
     last_good_time: int  # 0 if no good backup is known
     was_missed: bool = False
@@ -211,7 +212,7 @@ def find_failed_outcomes(
         for target in sorted({log.target for log in machine_logs}):
             results = get_backup_results(machine_logs, machine.vm_id, target)
             # A backup that failed before it logged its target is superseded by any later one.
-            is_current = target or not machine_logs[0].target
+            is_current = target != UNKNOWN_TARGET or not machine_logs[0].targets
             if is_current and results[0].error and results[0].end_time >= cutoff:
                 last_good_time = find_last_good_backup(results).archive_time
                 yield BackupOutcome(machine, target, target, results[0], last_good_time)

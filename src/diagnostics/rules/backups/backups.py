@@ -15,7 +15,7 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import find_node_at
-from ....cluster.tasks.backup_targets import format_target
+from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....cluster.tasks.vzdump_log import BackupLog
@@ -26,6 +26,7 @@ from ....text.times import DAY, HOUR, TimeFormatter
 from ....transport.endpoints import PERMISSIONS
 from ....transport.reader import ClusterReader
 from ...explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
+from ...explanations.backup_targets import format_target
 from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .backup_jobs import check_backup_jobs
 from .backup_outcomes import (
@@ -201,8 +202,8 @@ def _explain_lock_holder(context: RuleContext, group: list[BackupOutcome]) -> st
     return f" {LOCK_EXPLANATION}"
 
 
-def _format_destination(target: str) -> str:
-    return f" to {format_target(target)}" if target else ""
+def _format_destination(target: Target) -> str:
+    return "" if target == UNKNOWN_TARGET else f" to {format_target(target)}"
 
 
 def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> Finding:

@@ -17,12 +17,12 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import existed_at
-from ....cluster.tasks.backup_targets import format_target
 from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine
 from ....text.formatting import group_by, inflect, join_truncated
 from ....text.names import join_machine_names
 from ...explanations.backup_jobs import explain_blocking_backup
+from ...explanations.backup_targets import format_target
 from ..base import Finding, RuleContext, Severity
 from .backup_outcomes import BackupOutcome
 
