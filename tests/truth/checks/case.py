@@ -1,6 +1,6 @@
 """One tool call with its answer, and what the rendered data could reveal to it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from typing import NamedTuple
@@ -40,6 +40,7 @@ class Case:
     period: Span | None  # as requested
     selected: Guest | None  # the guest whose name is the call's filter
     lost: list[str]  # the paths whose responses failed
+    claims_by_event: dict[int, list] = field(default_factory=dict)  # the cache of `parse_event`
 
     @property
     def history(self) -> History:
@@ -57,7 +58,7 @@ class Case:
 
     @property
     def sentences(self) -> list[str]:
-        return [sentence for field in SENTENCE_FIELDS for sentence in self.get_list(field)]
+        return [sentence for name in SENTENCE_FIELDS for sentence in self.get_list(name)]
 
     @property
     def is_impaired(self) -> bool:
@@ -140,8 +141,8 @@ class Case:
     def last_day(self) -> Span:
         return Span(self.history.now - DAY, self.history.now)
 
-    def get_list(self, field: str) -> list:
-        return self.answer.data.get(field, [])
+    def get_list(self, name: str) -> list:
+        return self.answer.data.get(name, [])
 
 
 def find_event_span(event: Row) -> Span:

@@ -20,6 +20,13 @@ MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last a
 
 
 def parse_event(case: Case, event: Row) -> list[Claim]:
+    """Return an event's claims. Many checks need them, so each event is parsed only once."""
+    if id(event) not in case.claims_by_event:
+        case.claims_by_event[id(event)] = _parse_event(case, event)
+    return case.claims_by_event[id(event)]
+
+
+def _parse_event(case: Case, event: Row) -> list[Claim]:
     named = parse_subjects(event["text"])
     unnamed = [Subject(id_) for id_ in event["vm_ids"] if all(s.vm_id != id_ for s in named)]
     subjects = named + unnamed if phrases.UNNAMED_GUESTS.search(event["text"]) else named or unnamed

@@ -10,6 +10,8 @@ from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.cluster.history import Verb
 from tests.truth.proxmox.task_lists import may_be_cut
 
+SKIPPED_PATTERNS = [re.compile(pattern) for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM)]
+
 
 class Clause(NamedTuple):
     """The phrases that were found in a clause. `text` lacks the parts that claim nothing."""
@@ -28,8 +30,8 @@ def split_clauses(statement: str) -> list[str]:
 @cache
 def read_clause(clause: str) -> Clause:
     text = clause
-    for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM):
-        text = re.sub(pattern, "", text)
+    for pattern in SKIPPED_PATTERNS:
+        text = pattern.sub("", text)
     text, hedges = phrases.HEDGE.subn("", text)
     rest, node_phrases, guest_phrases = text, [], []
     for pattern, verbs in phrases.NODE_PHRASES.items():

@@ -21,6 +21,7 @@ class Api:
         self.retained = {n: task_lists.list_retained_tasks(history, n) for n in history.nodes}
         self._tasks_by_upid = {task.upid: task for task in history.tasks}
         self.list_segments: Callable[[int | str], list[rrd.Segment]] = cache(self._list_segments)
+        self._render_rows = cache(self._render_rows)  # a seed's calls request the same rows
 
     def get(self, path: str, query: dict[str, str]) -> Row:
         """Return a response in the format of a recording. `json` is data in encoded form."""
@@ -110,12 +111,14 @@ class Api:
         return metrics.list_node_segments(self.history, subject)
 
     def _get_rrd(self, subject: int | str, query: dict[str, str]) -> Row:
-        segments, history = self.list_segments(subject), self.history
-        if not any(segment.values for segment in segments):
+        if not any(segment.values for segment in self.list_segments(subject)):
             return {"status": 500, "reason": "RRD error: No such file or directory"}
-        cf = query.get("cf", "AVERAGE")
-        rows = rrd.render_rows(segments, history.version, query["timeframe"], cf, history.now)
+        rows = self._render_rows(subject, query["timeframe"], query.get("cf", "AVERAGE"))
         return {"status": 200, "json": rows}
+
+    def _render_rows(self, subject: int | str, timeframe: str, cf: str) -> str:
+        segments, history = self.list_segments(subject), self.history
+        return rrd.render_rows(segments, history.version, timeframe, cf, history.now)
 
     def get_data(self, path: str, **query: str) -> Any:
         """Return the data of a successful response."""
