@@ -68,6 +68,7 @@ ACCOMPANYING_VERBS = (
     Verb.CRASH,
     Verb.BOOT_AFTER_CRASH,
     Verb.STOP_BEFORE_CRASH,
+    Verb.LOSS_OF_CONTACT,
 )
 LOSS_PROBABILITY = 0.35  # of a call
 

@@ -143,7 +143,7 @@ def test_version_8_has_no_cpu_for_a_guest_that_runs_less_than_half_of_each_row()
 
 @pytest.mark.parametrize(("count", "retained"), [(700, 700), (1500, 795)])
 def test_a_node_keeps_the_tasks_of_two_index_files(count: int, retained: int) -> None:
-    history = History(9, 0, count, {})
+    history = History(9, 0, count, {"pve1": Node("pve1", [Span(0)])})
     # Each of these tasks takes 71 bytes, so the 705th fills an index.
     history.tasks = [
         Task("pve1", "qmstart", "100", ROOT, Span(n, n), n, n, "OK") for n in range(count)

@@ -101,7 +101,7 @@ def _check_missed_backup(case: Case, guest: Guest, due: Span, text: str) -> Iter
 
 
 def _has_readable_log(case: Case, backup: Fact) -> bool:
-    return case.history.nodes[backup.node].is_up and any(
+    return case.history.nodes[backup.node].is_online and any(
         f"/nodes/{task.node}/tasks/{task.upid}/log" not in case.lost
         for task in case.list_visible_tasks(backup.node)
         if task.type == "vzdump" and task.span.contains(backup.span)

@@ -63,7 +63,7 @@ class Case:
     @property
     def is_impaired(self) -> bool:
         """Whether a response was lost, or a node is offline."""
-        return bool(self.lost) or not all(node.is_up for node in self.history.nodes.values())
+        return bool(self.lost) or not all(node.is_online for node in self.history.nodes.values())
 
     def find_step(self, moment: int) -> int:
         """Return the seconds per row of the RRD data that the answer can have used for a time."""
@@ -86,7 +86,7 @@ class Case:
     def list_visible_tasks(self, node: str) -> list[Task]:
         """Return the tasks of a node that the call could list."""
         retained = self.api.retained[node]
-        if self.history.nodes[node].is_up and f"/nodes/{node}/tasks" not in self.lost:
+        if self.history.nodes[node].is_online and f"/nodes/{node}/tasks" not in self.lost:
             return retained
         return [] if "/cluster/tasks" in self.lost else task_lists.list_broadcast_tasks(retained)
 

@@ -132,6 +132,8 @@ def _parse_count(text: str, claim: Claim) -> Claim:
 
 def _split_list(case: Case, clause: str, claim: Claim) -> list[Claim]:
     """Split a list whose items have their own times, such as "pve1 twice ..., pve2 at 09:00"."""
+    if runs := phrases.LISTED_RUNS.search(clause):
+        return [_parse_run(case, run, claim) for run in phrases.RUN_SEPARATOR.split(runs[0])]
     is_about_nodes = any(isinstance(subject, str) for subject in claim.subjects)
     pattern = phrases.NODE if is_about_nodes else phrases.GUEST
     starts = [match.start() for match in pattern.finditer(clause)]
@@ -146,6 +148,12 @@ def _split_list(case: Case, clause: str, claim: Claim) -> list[Claim]:
         )
         for item in items
     ]
+
+
+def _parse_run(case: Case, run: str, claim: Claim) -> Claim:
+    """Read "Tue 22:00 (on pve2)". A backup job's run that names no node was on all of them."""
+    nodes = phrases.NODE.findall(run) or [*case.history.nodes]
+    return replace(claim, subjects=nodes, span=case.parse_span(run))
 
 
 def _parse_item_span(case: Case, item: str, claim: Claim) -> Span:

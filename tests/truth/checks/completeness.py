@@ -51,6 +51,21 @@ def _find_power_loss(case: Case, fact: Fact) -> Fact:
     return next(loss for loss in losses if loss.span.start == fact.span.start)
 
 
+def _is_end_of_forgotten_run(case: Case, fact: Fact, began: int) -> bool:
+    """If a node has forgotten a guest's start, the tools find its crash only while it stays off."""
+    oldest = case.api.retained[fact.node][-1].span.start
+    return began < oldest and fact.guest.runs[-1].start > fact.span.start
+
+
+def _was_being_shut_down_by_ha(case: Case, fact: Fact) -> bool:
+    """The bulk shutdown was over by then, so only the guest's failed shutdown is certain."""
+    return any(
+        (other.verb, other.guest, other.user) == (Verb.SHUTDOWN, fact.guest, HA)
+        and other.span.has(fact.span.start)
+        for other in case.history.facts
+    )
+
+
 def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
     """Whether the data shows an outage, a crash or a failure beyond doubt."""
     if fact.verb is Verb.EXIT:
@@ -59,8 +74,12 @@ def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
         by_ha = any(f.verb is Verb.HA_RESTART and f.span.touches(restart) for f in facts)
         began = max(run.start for run in fact.guest.runs if run.start <= fact.span.start)
         by_ha = by_ha and case.sees_all_tasks(began - MINUTE)  # else it is just a start by HA
+        if _is_end_of_forgotten_run(case, fact, began):
+            return False
         return by_ha or (fact.guest.exists and _is_revealed_by_rrd(case, fact, window))
     if fact.verb is Verb.DOWN_WITH_NODE:
+        if _was_being_shut_down_by_ha(case, fact):
+            return False
         return bool(case.selected) and _is_revealed(case, _find_power_loss(case, fact), window)
     if fact.verb is Verb.POWER_LOSS:  # only the boot is exact; the loss is a gap in the RRD data
         step = case.find_step(window.start)
@@ -194,7 +213,7 @@ def check_problems_are_reported(case: Case) -> Iterator[Fault]:
         return
     findings = " ".join(case.get_list("attention") + case.get_list("observations"))
     for name, node in case.history.nodes.items():
-        if not node.is_up and name not in findings:
+        if not node.is_online and name not in findings:
             yield Fault(
                 f"missing: {name} is offline", "(attention)", case.last_day, kind=Kind.OMISSION
             )

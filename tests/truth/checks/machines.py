@@ -14,8 +14,8 @@ from tests.truth.proxmox import inventory
 
 def check_nodes(case: Case) -> Iterator[Fault]:
     for row in case.get_list("nodes"):
-        is_up = case.history.nodes[row["node"]].is_up
-        if row["status"] not in ("unknown", "online" if is_up else "offline"):
+        is_online = case.history.nodes[row["node"]].is_online
+        if row["status"] not in ("unknown", "online" if is_online else "offline"):
             yield Fault("the status is wrong", f"{row['node']} is {row['status']}", case.last_day)
 
 

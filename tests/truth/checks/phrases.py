@@ -27,6 +27,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     r"the node still ran .* \(it finished a task\)": {Verb.TASK_END},
     r"^later went offline without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:was|were) offline at the due time": _OUTAGE | {Verb.DISCONNECTION},
+    rf"{_NODES} went offline without a shutdown": {Verb.CRASH, Verb.LOSS_OF_CONTACT},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
@@ -36,6 +37,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"(?:{_NODES} |^|and later )booted": {Verb.BOOT},
     rf"(?:ran|began) (?:a|\d+) bulk starts?{_ON_NODES}": {Verb.BULK_START},
     rf"(?:ran|began) (?:a|\d+) bulk shutdowns?{_ON_NODES}": {Verb.BULK_SHUTDOWN},
+    rf"The bulk shutdown(?= failed).* of {_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK} .*ended (?:partly )?with (?:OK|warnings){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
@@ -64,6 +66,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
         Verb.SHUTDOWN_WITH_NODE,
     },
     r"(?:but|at about the time of) a stop mode backup.*": {Verb.STOP_FOR_BACKUP},
+    r"went off during or after a bulk shutdown": {Verb.SHUTDOWN, Verb.DOWN_WITH_NODE},
     r"went off .*after a shutdown.*": {Verb.EXIT},
     r"(?:no stop task|stopped without a Proxmox task).* a shutdown from inside": {Verb.EXIT},
     r"no stop task was found": _WITHOUT_TASK,
@@ -73,7 +76,11 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"\bstarted|{_TO}start|[Ss]tart of|last start(?= failed)": {Verb.START},
     rf"force-stopped|forced off|{_TO}force-stop": {Verb.FORCE_STOP},
     r"stopped through HA|asked HA to stop": {Verb.SHUTDOWN, Verb.FORCE_STOP},
-    rf"{_TO}?shut down|Shutdown of": {Verb.SHUTDOWN, Verb.NEEDLESS_SHUTDOWN, Verb.STOP_FOR_BACKUP},
+    rf"{_TO}?shut down|[Ss]hutdown of": {
+        Verb.SHUTDOWN,
+        Verb.NEEDLESS_SHUTDOWN,
+        Verb.STOP_FOR_BACKUP,
+    },
     rf"rebooted|{_TO}reboot|(?:left stopped )?after a reboot": {Verb.REBOOT},
     rf"migrated|{_TO}migrate|(?:left stopped )?after a migration|Migration of": {Verb.MIGRATE},
     r"backup task that is working on|It has spent .*": {Verb.UNFINISHED_BACKUP},
@@ -156,6 +163,8 @@ NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in t
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 KNOWN_OLDER_BACKUP = re.compile(r"A backup (?:under the ID )?of .* was made [^.]*")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
+LISTED_RUNS = re.compile(r"(?<=in these runs: ).*")
+RUN_SEPARATOR = re.compile(r", (?!pve)")
 UNREAD_RUNS = re.compile(rf"Its runs on {_NODES} could not be checked")
 MISSED_BACKUP = re.compile(r"The schedule of job \S+ was last due [^.]*")
 NO_BACKUP_SINCE = re.compile(r"had no (?P<known>known )?backup on storage (?P<since>[^(]*)[^.]*")

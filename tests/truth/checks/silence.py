@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.cluster.history import HOUR, Guest, History, Span, Verb
+from tests.truth.proxmox import rrd
 
 UNWANTED_STOPS = (Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.SHUTDOWN_WITH_NODE, Verb.STOP_FOR_BACKUP)
 
@@ -14,7 +15,7 @@ def list_dead_guests(history: History) -> list[Guest]:
     return [
         guest
         for guest in history.list_guests()
-        if guest.onboot and not guest.ha_state and history.nodes[guest.node].is_up
+        if guest.onboot and not guest.ha_state and history.nodes[guest.node].is_online
         if guest.runs and not guest.is_running and _is_off_unintentionally(history, guest)
     ]
 
@@ -22,9 +23,10 @@ def list_dead_guests(history: History) -> list[Guest]:
 def _is_off_unintentionally(history: History, guest: Guest) -> bool:
     stop = Span(guest.runs[-1].end, guest.runs[-1].end)
     facts = [fact for fact in history.facts if fact.guest is guest]
-    # A guest can obey a shutdown after its task has timed out.
+    # A guest can obey a shutdown after its task has timed out, and a row's step blurs the time.
+    delay = HOUR + rrd.TIMEFRAMES[history.version]["day"][0]
     was_asked = any(
-        fact.verb is Verb.SHUTDOWN and not fact.succeeded and fact.span.widen(HOUR).touches(stop)
+        fact.verb is Verb.SHUTDOWN and not fact.succeeded and fact.span.widen(delay).touches(stop)
         for fact in facts
     )
     has_new_backup = guest in history.locked and any(

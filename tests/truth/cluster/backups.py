@@ -6,6 +6,7 @@ from tests.truth.cluster.history import (
     ROOT,
     Fact,
     Guest,
+    Node,
     Run,
     Span,
     Task,
@@ -27,21 +28,39 @@ STORAGE_ERROR = (
 
 def run_job(sim: Simulation, fails_early: bool = False) -> None:
     """Run the backup job on every node that is up. The scheduler needs quorum."""
+    sim.nodes_with_overdue_job.clear()
+    for node in sim.history.nodes.values():
+        if _can_run_job(sim, node):
+            sim.history.job.tasks.append(_run_job_on_node(sim, node, fails_early))
+        elif node.is_up and node.name not in sim.backup_queues:
+            sim.nodes_with_overdue_job.add(node.name)
+
+
+def run_overdue_job(sim: Simulation) -> None:
+    """Run the job once on the nodes that stayed up without quorum, even without "Repeat missed"."""
+    for node in sim.history.nodes.values():
+        if node.name in sim.nodes_with_overdue_job and _can_run_job(sim, node):
+            _run_job_on_node(sim, node)
+    sim.nodes_with_overdue_job.clear()
+
+
+def _can_run_job(sim: Simulation, node: Node) -> bool:
+    return node.is_online and sim.history.is_quorate and node.name not in sim.backup_queues
+
+
+def _run_job_on_node(sim: Simulation, node: Node, fails_early: bool = False) -> Task:
     history, job = sim.history, sim.history.job
     assert job
     exclusions = f" --exclude {','.join(map(str, job.excluded))}" if job.excluded else ""
     options = f"--all 1 --storage {STORAGE} --mode {job.mode}{exclusions} --compress zstd --quiet 1"
-    for node in history.nodes.values():
-        has_quorum = history.is_quorate and not node.is_cut_off(sim.time)
-        if node.is_up and has_quorum and node.name not in sim.backup_queues:
-            guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
-            task = _begin_task(sim, node.name, guests, ROOT)
-            job.tasks.append(task)
-            if fails_early or not node.has_backup_storage:
-                _fail_before_first_guest(sim, task, JOB_ERROR if fails_early else STORAGE_ERROR)
-            else:
-                task.log.append(f"INFO: starting new backup job: vzdump {options}")
-                sim.schedule(sim.time + 1, _begin_next_guest, task, job.mode)
+    guests = [g for g in history.list_guests(node.name) if g.vm_id not in job.excluded]
+    task = _begin_task(sim, node.name, guests, ROOT)
+    if fails_early or not node.has_backup_storage:
+        _fail_before_first_guest(sim, task, JOB_ERROR if fails_early else STORAGE_ERROR)
+    else:
+        task.log.append(f"INFO: starting new backup job: vzdump {options}")
+        sim.schedule(sim.time + 1, _begin_next_guest, task, job.mode)
+    return task
 
 
 def back_up_manually(sim: Simulation, guest: Guest, user: str) -> None:

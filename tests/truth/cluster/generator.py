@@ -8,17 +8,18 @@ from tests.truth.cluster.history import (
     HOUR,
     MINUTE,
     ROOT,
-    ZONE,
     BackupJob,
     History,
     Node,
     Span,
+    list_daily_times,
 )
 from tests.truth.cluster.simulation import Simulation
 
 EARLIEST_NOW = 1_799_535_600  # 2027-01-10 00:00 in the cluster's time zone
 LENGTHS = (8 * HOUR, 2 * DAY, 5 * DAY, 12 * DAY, 40 * DAY)
 DAILY_RUN_SECONDS = (5 * MINUTE, 10 * MINUTE, 2 * HOUR, 9 * HOUR)
+INCIDENT_COUNTS = (0, 1, 2, 4)  # of one kind in a history
 HIDDEN_CRASH_AGES = (2 * HOUR, 7 * HOUR, 31 * HOUR, 3 * DAY, 9 * DAY)
 HIDDEN_CRASH_SEEDS = (4, 5, 10, 12, 14, 24, 26, 30, 33, 34)  # a seed's last two digits
 FIRST_SEED_WITH_SILENCES = 1_000_000
@@ -39,7 +40,10 @@ def generate_history(seed: int) -> History:
         _schedule_backup_job(sim)
     if sim.chance(0.4):
         _schedule_daily_runs(sim)
-    _schedule_incidents(sim)
+    _schedule_basic_incidents(sim)
+    for incident in incidents.INCIDENTS:
+        if seed >= incident.first_seed:
+            _schedule_incident(sim, incident, seed)
     if seed % 100 in HIDDEN_CRASH_SEEDS:
         _schedule_hidden_crash(sim)
     sim.run_until(now)
@@ -62,12 +66,6 @@ def _install(sim: Simulation) -> None:
         sim.wait(5, 90)
     for _ in range(2):
         sim.schedule(sim.time + 10 * MINUTE, incidents.put_under_ha)
-
-
-def list_daily_times(second_of_day: int, start: int, end: int) -> range:
-    """Return each time between `start` and `end` at which the local clock shows this second."""
-    first = second_of_day - int(ZONE.utcoffset(None).total_seconds())
-    return range(start + 1 + (first - start - 1) % DAY, end, DAY)
 
 
 def _schedule_backup_job(sim: Simulation) -> None:
@@ -93,13 +91,24 @@ def _schedule_daily_runs(sim: Simulation) -> None:
         sim.schedule(time + seconds, incidents.stop_if_running, guest, ROOT)
 
 
-def _schedule_incidents(sim: Simulation) -> None:
-    """Schedule random incidents. Many are recent, as most statements are about the last day."""
-    now, random = sim.history.now, sim.random
-    actions, weights = zip(*incidents.WEIGHT_BY_INCIDENT.items(), strict=True)
-    for action in random.choices(actions, weights, k=random.choice((6, 15, 30, 50))):
-        oldest = max(sim.time, now - random.choice((3 * HOUR, DAY, 7 * DAY, 40 * DAY, 40 * DAY)))
-        sim.schedule(random.randrange(oldest, now), action)
+def _schedule_basic_incidents(sim: Simulation) -> None:
+    actions, weights = zip(*incidents.WEIGHT_BY_BASIC_INCIDENT.items(), strict=True)
+    for action in sim.random.choices(actions, weights, k=sim.random.choice((6, 15, 30, 50))):
+        sim.schedule(_choose_incident_time(sim), action)
+
+
+def _schedule_incident(sim: Simulation, incident: incidents.Incident, seed: int) -> None:
+    """Schedule one kind of incident, with random numbers that no other kind uses."""
+    with sim.use_random(Random(f"{incident.name} {seed}")):
+        for _ in range(sim.random.choice(INCIDENT_COUNTS)):
+            sim.schedule(_choose_incident_time(sim), incident.action)
+
+
+def _choose_incident_time(sim: Simulation) -> int:
+    """Return a time that is often recent, as most statements are about the last day."""
+    now = sim.history.now
+    max_age = sim.random.choice((3 * HOUR, DAY, 7 * DAY, 40 * DAY, 40 * DAY))
+    return sim.random.randrange(max(sim.time, now - max_age), now)
 
 
 def _schedule_hidden_crash(sim: Simulation) -> None:

@@ -2,8 +2,10 @@
 
 from tests.truth.cluster.history import (
     HA,
+    HA_LOG_LINE,
     MIB,
     ROOT,
+    Fact,
     Guest,
     Span,
     Verb,
@@ -127,6 +129,19 @@ def ignore_shutdown(sim: Simulation, guest: Guest, user: str) -> None:
     with sim.guest_task(guest, "shutdown", user, "VM quit/powerdown failed - got timeout") as task:
         sim.wait(60, 63)
     sim.record(Verb.SHUTDOWN, guest, task.span.start, user, succeeded=False)
+
+
+def begin_interrupted_shutdown(sim: Simulation, guest: Guest, user: str) -> None:
+    """Begin a shutdown that the guest has not finished when its node loses power.
+
+    `user` can be HA. The failure lasts as long as the task, which ends when the node is back.
+    """
+    task_user = ROOT if user == HA else user
+    task = sim.begin_task(guest.node, guest.task_type("shutdown"), guest.vm_id, task_user)
+    if user == HA:
+        task.log.append(HA_LOG_LINE)
+    sim.history.facts.append(Fact(Verb.SHUTDOWN, task.span, guest.node, guest, user, False))
+    sim.wait(2, 55)
 
 
 def shut_down_again(sim: Simulation, guest: Guest, user: str) -> None:

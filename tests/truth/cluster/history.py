@@ -26,6 +26,12 @@ def format_duration(seconds: int) -> str:
     return f"{seconds // HOUR:02}:{seconds // MINUTE % 60:02}:{seconds % MINUTE:02}"
 
 
+def list_daily_times(second_of_day: int, start: int, end: int) -> range:
+    """Return each time between `start` and `end` at which the local clock shows this second."""
+    first = second_of_day - int(ZONE.utcoffset(None).total_seconds())
+    return range(start + 1 + (first - start - 1) % DAY, end, DAY)
+
+
 @dataclass
 class Span:
     start: int
@@ -143,6 +149,17 @@ class Node:
     def is_up(self) -> bool:
         return bool(self.uptimes) and self.uptimes[-1].end == FOREVER
 
+    @property
+    def is_online(self) -> bool:
+        return self.is_up and self.offline_since == FOREVER
+
+    @property
+    def offline_since(self) -> int:
+        """When the cluster lost contact with the node, or FOREVER if the node is online."""
+        if not self.is_up:
+            return self.uptimes[-1].end
+        return next((span.start for span in self.disconnections if span.end == FOREVER), FOREVER)
+
     def is_cut_off(self, time: int) -> bool:
         return any(span.has(time) for span in self.disconnections)
 
@@ -175,7 +192,8 @@ class Verb(Enum):
     POWER_LOSS = auto()  # lasts until the next boot
     CRASH = auto()  # the moment at which a power loss begins
     BOOT_AFTER_CRASH = auto()  # the moment at which it ends
-    DISCONNECTION = auto()  # the node is cut off, until it is reset
+    DISCONNECTION = auto()  # the node runs, but is cut off from the cluster
+    LOSS_OF_CONTACT = auto()  # the moment at which that begins
     BULK_START = auto()
     BULK_SHUTDOWN = auto()
     BACKUP_TASK = auto()
@@ -235,7 +253,7 @@ class BackupJob:
     hour: int
     mode: str  # snapshot or stop
     excluded: tuple[int, ...]
-    tasks: list[Task] = field(default_factory=list)
+    tasks: list[Task] = field(default_factory=list)  # those that began when the job was due
 
 
 @dataclass
@@ -253,7 +271,7 @@ class History:
 
     @property
     def is_quorate(self) -> bool:
-        return 2 * sum(node.is_up for node in self.nodes.values()) > len(self.nodes)
+        return 2 * sum(node.is_online for node in self.nodes.values()) > len(self.nodes)
 
     def list_guests(self, node: str | None = None) -> list[Guest]:
         """Return the guests that exist now, sorted by ID."""

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial
+from typing import NamedTuple
 
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.history import (
@@ -16,6 +17,7 @@ from tests.truth.cluster.history import (
     Burst,
     Guest,
     Node,
+    list_daily_times,
 )
 from tests.truth.cluster.simulation import Simulation
 
@@ -26,6 +28,9 @@ DELAYS = (20, 3 * MINUTE, 40 * MINUTE, 5 * HOUR, 2 * DAY)  # until somebody reac
 OUTAGE_SECONDS = (30, 70, 6 * MINUTE, 40 * MINUTE, 150 * MINUTE, 14 * HOUR, FOREVER)
 MIN_AGE_OF_OUTAGE = 15 * MINUTE  # by then the cluster has dropped the node's last figures
 MAX_SHUTDOWN_SECONDS = 5 * MINUTE  # from the end of its last task until a node is off
+# The tools date a crash by the last RRD row if the boot follows this soon, so a node that ran on
+# for a few minutes gets a time that is too early. That is a known limit.
+MAX_QUICK_BOOT_SECONDS = 10 * MINUTE
 SLOW_MIGRATION_SECONDS = (11 * MINUTE, 25 * MINUTE)  # the least and the most
 
 
@@ -40,7 +45,7 @@ def _pick_nodes(sim: Simulation, allow_backup: bool = False) -> list[Node]:
     nodes = [
         node
         for node in sim.history.nodes.values()
-        if node.is_up and sim.history.is_quorate
+        if node.is_online and sim.history.is_quorate
         if allow_backup or node.name not in sim.backup_queues
     ]
     return sim.random.sample(nodes, min(1, len(nodes)))
@@ -225,7 +230,7 @@ def _begin_outage(
     """Take a node down. No other node is down, and the entry node is back in time to answer."""
     seconds_left = sim.history.now - MIN_AGE_OF_OUTAGE - seconds_to_stop - sim.time
     seconds_off = sim.random.choice(OUTAGE_SECONDS)
-    if seconds_left < 0 or not all(other.is_up for other in sim.history.nodes.values()):
+    if seconds_left < 0 or not all(other.is_online for other in sim.history.nodes.values()):
         return
     if seconds_off > seconds_left and (node.name == ENTRY_NODE or seconds_left > 2 * DAY):
         seconds_off = OUTAGE_SECONDS[0]
@@ -266,7 +271,7 @@ def shut_down_ha_node(sim: Simulation) -> None:
 def maintain_node(sim: Simulation) -> None:
     """Put a node that runs a guest of HA in maintenance for a while, and often shut it down."""
     nodes = sim.history.nodes
-    if any(node.in_maintenance or not node.is_up for node in nodes.values()):
+    if any(node.in_maintenance or not node.is_online for node in nodes.values()):
         return
     for guest in _pick_guests(sim, lambda guest: guest.is_running and guest.ha_state):
         node = nodes[guest.node]
@@ -319,7 +324,7 @@ def open_consoles(sim: Simulation) -> None:
 
 
 def _add_consoles(sim: Simulation, node: Node, count: int) -> None:
-    if node.is_up:
+    if node.is_online:
         for _ in range(count):
             sim.end_task(sim.begin_task(node.name, "vncshell", "", PEOPLE[0]))
 
@@ -336,7 +341,92 @@ def _retry_start(sim: Simulation, guest: Guest) -> None:
         guest_actions.fail_to_start(sim, guest, USERS[2], guest_actions.LONG_START_ERROR)
 
 
-WEIGHT_BY_INCIDENT: dict[Callable[[Simulation], None], float] = {
+def cut_off_node(sim: Simulation) -> None:
+    """Cut a member off from the cluster, until its network is back or somebody resets it.
+
+    HA's watchdog would reset a node that has a guest of HA.
+    """
+    if any(node.in_maintenance for node in sim.history.nodes.values()):
+        return
+    nodes = [
+        node
+        for node in sim.history.nodes.values()
+        if node.name != ENTRY_NODE and node.name not in sim.backup_queues
+        if not any(guest.ha_state for guest in sim.history.list_guests(node.name))
+    ]
+    for node in sim.random.sample(nodes, min(1, len(nodes))):
+        _begin_outage(sim, _run_without_contact, node)
+
+
+def _run_without_contact(sim: Simulation, node: Node, seconds: int) -> None:
+    if sim.chance(0.5) and not 2 * MINUTE < seconds < MAX_QUICK_BOOT_SECONDS:
+        node_actions.lose_contact_until_reset(sim, node, seconds)
+    else:
+        node_actions.lose_contact(sim, node, seconds)
+    end = min(sim.time + seconds, sim.history.now)
+    if sim.chance(0.5):
+        sim.schedule(sim.random.randrange(sim.time, end), node_actions.update_package_index, node)
+    if sim.chance(0.3):
+        sim.schedule(sim.random.randrange(sim.time, end), _crash_unseen, node)
+
+
+def _crash_unseen(sim: Simulation, node: Node) -> None:
+    running = [guest for guest in sim.history.list_guests(node.name) if guest.is_running]
+    if running:
+        guest_actions.exit_without_task(sim, sim.random.choice(running))
+
+
+def lose_power_during_shutdown(sim: Simulation) -> None:
+    """Cut the power while a guest shuts down, either with its node or at a user's request."""
+    for guest in _pick_guests(sim, lambda g: g.is_running and g.node not in sim.backup_queues):
+        if guest.ha_state and sim.history.shutdown_policy == "migrate":
+            return
+        if guest.ha_state or sim.chance(0.7):
+            action = partial(node_actions.lose_power_during_shutdown, slow_guest=guest)
+        else:
+            user = sim.random.choice(PEOPLE)
+            action = partial(node_actions.lose_power_during_guest_shutdown, guest=guest, user=user)
+        _begin_outage(sim, action, sim.history.nodes[guest.node], MAX_SHUTDOWN_SECONDS)
+
+
+def lose_power_during_backup(sim: Simulation) -> None:
+    """Cut the power during the job's next run, or during a manual backup."""
+    job = sim.history.job
+    if job and sim.chance(0.6):
+        start = list_daily_times(job.hour * HOUR, sim.time, FOREVER)[0]
+    else:
+        start = sim.time
+        back_up(sim)
+    sim.schedule(start + sim.random.choice((15, 80, 5 * MINUTE)), _cut_power_of_backup)
+
+
+def _cut_power_of_backup(sim: Simulation) -> None:
+    if sim.backup_queues:
+        _cut_power(sim, sim.history.nodes[sim.random.choice(sorted(sim.backup_queues))])
+
+
+class Incident(NamedTuple):
+    """A kind of incident that has its own random numbers.
+
+    Attributes:
+        name: Selects the random numbers, so another name gives other histories.
+        first_seed: Lower seeds never have the incident.
+    """
+
+    name: str
+    action: Callable[[Simulation], None]
+    first_seed: int
+
+
+# To add a kind, add an entry whose `first_seed` is the next million above all saved seeds. Their
+# histories then stay as they are, and the higher seeds combine the new kind with all others.
+INCIDENTS = (
+    Incident("cut-off node", cut_off_node, 2_000_000),
+    Incident("power failure during a shutdown", lose_power_during_shutdown, 2_000_000),
+    Incident("power failure during a backup", lose_power_during_backup, 2_000_000),
+)
+# Every seed has these. They share their random numbers, so a change here changes every history.
+WEIGHT_BY_BASIC_INCIDENT: dict[Callable[[Simulation], None], float] = {
     create: 2,
     destroy: 3,
     start: 4,

@@ -20,6 +20,7 @@ def boot(sim: Simulation, node: Node, outage: Span | None = None) -> None:
             sim.history.facts.append(Fact(Verb.BOOT_AFTER_CRASH, Span(began, began), node.name))
     node.uptimes.append(Span(began))
     node.has_backup_storage = True
+    sim.nodes_with_overdue_job.discard(node.name)
     sim.wait(12, 35)
     for task in sim.history.tasks:
         if task.node == node.name and not task.status:  # its end is noticed only now
@@ -73,7 +74,7 @@ def end_maintenance(sim: Simulation, node: Node) -> None:
 
 
 def _pick_ha_target(sim: Simulation, source: Node) -> str:
-    nodes = [node for node in sim.history.nodes.values() if node is not source and node.is_up]
+    nodes = [node for node in sim.history.nodes.values() if node is not source and node.is_online]
     return sim.random.choice([node.name for node in nodes if not node.in_maintenance])
 
 
@@ -88,7 +89,7 @@ def _evacuate(sim: Simulation, node: Node, migration_seconds: int = 0) -> None:
 
 
 def _bring_back_ha_guests(sim: Simulation, node: Node) -> None:
-    if not node.is_up or node.in_maintenance:
+    if not node.is_online or node.in_maintenance:
         return
     for guest in [guest for guest, home in sim.ha_homes.items() if home == node.name]:
         del sim.ha_homes[guest]
@@ -110,11 +111,48 @@ def lose_power(sim: Simulation, node: Node, seconds_off: int) -> None:
     _power_off(sim, node, outage, seconds_off, FENCING_SECONDS)
 
 
-def lose_contact_until_reset(sim: Simulation, node: Node, seconds: int) -> None:
-    """Let the network card of a member without HA hang. The node and its guests keep running."""
-    node.disconnections.append(span := Span(sim.time, sim.time + seconds))
+def lose_power_during_guest_shutdown(
+    sim: Simulation, node: Node, seconds_off: int, guest: Guest, user: str
+) -> None:
+    guest_actions.begin_interrupted_shutdown(sim, guest, user)
+    lose_power(sim, node, seconds_off)
+
+
+def lose_power_during_shutdown(
+    sim: Simulation, node: Node, seconds_off: int, slow_guest: Guest
+) -> None:
+    """Begin a node's shutdown, and cut the power while the node waits for a guest.
+
+    The bulk shutdown has ended by then only if HA manages that guest.
+    """
+    if slow_guest.ha_state:
+        bulk_shutdown(sim, node, ROOT)
+        sim.wait(5, 11)
+    else:
+        bulk_shutdown(sim, node, ROOT, slow_guest)
+    user = HA if slow_guest.ha_state else ROOT
+    lose_power_during_guest_shutdown(sim, node, seconds_off, slow_guest, user)
+
+
+def lose_contact(sim: Simulation, node: Node, seconds: int) -> None:
+    """Cut off a member without HA for a while. The node and its guests keep running."""
+    node.disconnections.append(span := Span(sim.time))
     sim.history.facts.append(Fact(Verb.DISCONNECTION, span, node.name))
-    sim.schedule(span.end, lose_power, node, RESET_SECONDS)
+    sim.history.facts.append(Fact(Verb.LOSS_OF_CONTACT, Span(sim.time, sim.time), node.name))
+    sim.nodes_with_overdue_job.clear()
+    if seconds != FOREVER:
+        sim.schedule(sim.time + seconds, _regain_contact, span)
+
+
+def _regain_contact(sim: Simulation, disconnection: Span) -> None:
+    disconnection.end = sim.time
+    sim.schedule(sim.time + MINUTE, backups.run_overdue_job)
+
+
+def lose_contact_until_reset(sim: Simulation, node: Node, seconds: int) -> None:
+    """Let the network card of a member without HA hang, until somebody resets the node."""
+    lose_contact(sim, node, seconds)
+    sim.schedule(sim.time + seconds, lose_power, node, RESET_SECONDS)
 
 
 def _power_off(sim: Simulation, node: Node, outage: Span, seconds_off: int, ha_delay: int) -> None:
@@ -145,14 +183,28 @@ def bulk_start(sim: Simulation, node: Node, user: str, guests: list[Guest]) -> N
     sim.history.facts.append(Fact(Verb.BULK_START, task.span, node.name, user=user))
 
 
-def bulk_shutdown(sim: Simulation, node: Node, user: str) -> None:
+def bulk_shutdown(sim: Simulation, node: Node, user: str, slow_guest: Guest | None = None) -> None:
+    """Shut a node's guests down. The task never gets past `slow_guest`, and so fails."""
     task = sim.begin_task(node.name, "stopall", "", user)
     for guest in reversed(sim.history.list_guests(node.name)):
         if guest.is_running and not guest.ha_state:
             task.log.append(f"Stopping {guest.noun} {guest.vm_id} (timeout = 180 seconds)")
+            if guest is slow_guest:
+                break
             guest_actions.stop(sim, guest, user)
+    fact = Fact(Verb.BULK_SHUTDOWN, task.span, node.name, user=user)
+    sim.history.facts.append(fact)
+    if slow_guest:  # the bulk shutdown ran, and it also failed
+        sim.history.facts.append(fact._replace(succeeded=False))
+    else:
+        sim.end_task(task)
+
+
+def update_package_index(sim: Simulation, node: Node) -> None:
+    """Run the task that every node runs once a night, also without a network."""
+    task = sim.begin_task(node.name, "aptupdate", "", ROOT)
+    sim.wait(2, 9)
     sim.end_task(task)
-    sim.history.facts.append(Fact(Verb.BULK_SHUTDOWN, task.span, node.name, user=user))
 
 
 def fail_to_remove_osd(sim: Simulation, node: Node, user: str, osd_id: int) -> None:

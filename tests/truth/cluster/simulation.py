@@ -24,7 +24,8 @@ from tests.truth.cluster.history import (
 class Simulation:
     """Runs actions one after the other. Whatever takes long, such as a backup, is several actions.
 
-    An action is a function whose first parameter is the simulation.
+    An action is a function whose first parameter is the simulation. It gets the random numbers that
+    were in use when it was scheduled, so the consequences of an incident share those of its kind.
     """
 
     def __init__(self, history: History, random: Random) -> None:
@@ -33,17 +34,25 @@ class Simulation:
         self.time = history.start
         self.backup_queues: dict[str, list[Guest]] = {}  # by node, while a backup runs there
         self.ha_homes: dict[Guest, str] = {}  # the nodes to which HA will move guests back
-        self._agenda: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
+        self.nodes_with_overdue_job: set[str] = set()  # they had no quorum at its last due time
+        self._agenda: list[tuple[int, int, Random, Callable[..., None], tuple[Any, ...]]] = []
         self._order = count()
 
     def schedule(self, time: int, action: Callable[..., None], *args: Any) -> None:
-        heapq.heappush(self._agenda, (time, next(self._order), action, args))
+        heapq.heappush(self._agenda, (time, next(self._order), self.random, action, args))
 
     def run_until(self, end: int) -> None:
         while self._agenda and self._agenda[0][0] < end:
-            time, _, action, args = heapq.heappop(self._agenda)
+            time, _, random, action, args = heapq.heappop(self._agenda)
             self.time = max(self.time, time)
-            action(self, *args)
+            with self.use_random(random):
+                action(self, *args)
+
+    @contextmanager
+    def use_random(self, random: Random) -> Iterator[None]:
+        previous, self.random = self.random, random
+        yield
+        self.random = previous
 
     def wait(self, least: int, most: int) -> None:
         self.time += self.random.randint(least, most)
@@ -56,7 +65,7 @@ class Simulation:
         node = self.history.nodes[guest.node]
         if guest.ha_state and node.in_maintenance:
             return False
-        is_reachable = node.is_up and self.history.is_quorate
+        is_reachable = node.is_online and self.history.is_quorate
         return guest.exists and is_reachable and guest not in self.backup_queues.get(guest.node, ())
 
     def begin_task(self, node: str, type_: str, id_: int | str, user: str) -> Task:

@@ -30,7 +30,7 @@ class Api:
                 return self._get_rrd(node, query)
             case ["nodes", _, "qemu" | "lxc", vm_id, "rrddata"]:
                 return self._get_rrd(int(vm_id), query)
-            case ["nodes", node, *_] if not self.history.nodes[node].is_up:
+            case ["nodes", node, *_] if not self.history.nodes[node].is_online:
                 return UNREACHABLE
             case ["nodes", node, "qemu" | "lxc" as kind, vm_id, *rest]:
                 guest = self.history.find_guest(int(vm_id))

@@ -4,7 +4,6 @@ import time
 
 from tests.support.replay import Row
 from tests.truth.cluster.backups import STORAGE
-from tests.truth.cluster.generator import list_daily_times
 from tests.truth.cluster.history import (
     DAY,
     ENTRY_NODE,
@@ -15,6 +14,7 @@ from tests.truth.cluster.history import (
     History,
     Node,
     Run,
+    list_daily_times,
 )
 from tests.truth.proxmox.metrics import DISK_SIZE, NODE_MEMORY, measure_guest, measure_node
 
@@ -25,7 +25,7 @@ CONTENT_BY_STORAGE = {DISK_STORAGE: "rootdir,images", STORAGE: "backup"}
 
 def render_node(history: History, node: Node) -> Row:
     row: Row = {"id": f"node/{node.name}", "node": node.name, "type": "node", "status": "offline"}
-    if not node.is_up:
+    if not node.is_online:
         return row
     values = measure_node(history, node.name, history.now)
     row |= {"status": "online", "level": "", "uptime": history.now - node.uptimes[-1].start}
@@ -51,7 +51,11 @@ def render_node_status(history: History, node: Node) -> Row:
 def render_cluster_status(history: History) -> list[Row]:
     rows: list[Row] = [
         {"id": f"node/{name}", "name": name, "type": "node", "nodeid": number, "level": ""}
-        | {"ip": f"10.99.0.1{number}", "local": int(name == ENTRY_NODE), "online": int(node.is_up)}
+        | {
+            "ip": f"10.99.0.1{number}",
+            "local": int(name == ENTRY_NODE),
+            "online": int(node.is_online),
+        }
         for number, (name, node) in enumerate(history.nodes.items(), start=1)
     ]
     if len(rows) == 1:
@@ -116,7 +120,7 @@ def _render_storage_resource(node: Node, storage: str) -> Row:
     row: Row = {"id": f"storage/{node.name}/{storage}", "type": "storage", "shared": 1}
     row |= {"storage": storage, "node": node.name, "status": "unknown"}
     row |= {"plugintype": "dir", "content": CONTENT_BY_STORAGE[storage]}
-    if node.is_up:
+    if node.is_online:
         row |= {"status": "available", "disk": DISK_SIZE, "maxdisk": STORAGE_SIZE}
     return row
 
@@ -126,7 +130,7 @@ def _render_guest_resource(history: History, guest: Guest) -> Row:
     row |= {"node": guest.node, "status": "unknown"}
     row |= {"hastate": guest.ha_state} if guest.ha_state else {}
     row |= {"lock": "backup"} if guest in history.locked else {}
-    if not history.nodes[guest.node].is_up:
+    if not history.nodes[guest.node].is_online:
         return row
     live = render_guest(history, guest)
     copied = ("name", "uptime", "cpu", "mem", "maxmem", "disk", "maxdisk", "netin", "netout")
@@ -156,8 +160,8 @@ def render_ha_status(history: History) -> list[Row]:
     rows = [quorum, _render_ha_daemon("master", "master", ENTRY_NODE, "active", history.now)]
     for name, node in history.nodes.items():
         state = "maintenance mode" if node.in_maintenance else "active"
-        state = state if node.is_up else "old timestamp - dead?"
-        timestamp = min(history.now, node.uptimes[-1].end)
+        state = state if node.is_online else "old timestamp - dead?"
+        timestamp = min(history.now, node.offline_since)
         rows.append(_render_ha_daemon(f"lrm:{name}", "lrm", name, state, timestamp))
     for guest in guests:
         sid = f"{guest.noun.lower()}:{guest.vm_id}"

@@ -9,8 +9,12 @@ DEFAULT_LIMIT = 50
 
 
 def list_retained_tasks(history: History, node: str) -> list[Task]:
-    """Return a node's running tasks, and then those in `index` and `index.1`, last ended first."""
-    tasks = [task for task in history.tasks if task.node == node]
+    """Return a node's running tasks, and then those in `index` and `index.1`, last ended first.
+
+    No response has the tasks that a node has run since it went offline.
+    """
+    until = history.nodes[node].offline_since
+    tasks = [task for task in history.tasks if task.node == node and task.span.start <= until]
     finished = [task for task in tasks if task.status]
     finished.sort(key=lambda task: (task.span.end, -task.span.start))
     older: list[Task] = []
