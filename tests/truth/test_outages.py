@@ -658,3 +658,30 @@ def test_the_serving_nodes_own_rows_do_not_end_with_its_network(ask):
     )
     run_task(sim, at(18), "pve1")
     assert ask(sim).data["done"][0].endswith("but the node still ran at 18:00 (it began a task).")
+
+
+def cut_power_during_shutdown(sim, start=LOSS, seconds_off=4 * HOUR):
+    """Cut the power of pve2 while its shutdown waits for VM 100."""
+    node, guest = sim.history.nodes["pve2"], sim.history.guests[0]
+    sim.schedule(start, node_actions.lose_power_during_shutdown, node, seconds_off, guest)
+
+
+@pytest.mark.parametrize("ha_state", [None, "started"], ids=["bulk shutdown", "shutdown by HA"])
+@pytest.mark.parametrize("seconds_off", [70, 4 * HOUR])
+def test_a_shutdown_that_a_power_failure_cut_short_is_no_reboot(ask, seconds_off, ha_state):
+    sim = build_cluster()
+    sim.history.guests[0].onboot, sim.history.guests[0].ha_state = True, ha_state
+    cut_power_during_shutdown(sim, seconds_off=seconds_off)
+    events = " ".join(ask(sim).data["done"])
+    assert "pve2 ran a bulk shutdown and later booted again" in events
+    assert f"The shutdown of {WEB} failed before the boot of pve2" in events
+    assert "reboot" not in events
+
+
+def test_a_count_of_crashes_allows_for_one_during_a_shutdown(ask):
+    sim = build_cluster()
+    sim.history.guests[0].onboot = True
+    for hour in (10, 12, 21):
+        cut_power(sim, start=at(hour), end=at(hour, 1))
+    cut_power_during_shutdown(sim)
+    assert "Node pve2 booted 3 or more times" in ask(sim).data["attention"][0]

@@ -35,6 +35,7 @@ class Boot(NamedTuple):
     is_crash: bool  # the node had run before, and no shutdown preceded the boot
     shutdown: Task | None  # the stopall before the boot
     startup: Task | None  # the startall after the boot
+    is_shutdown_unfinished: bool = False  # the node went down during the stopall or a departure
 
     @property
     def up_since(self) -> float:
@@ -43,7 +44,9 @@ class Boot(NamedTuple):
 
     @property
     def may_hide_crash(self) -> bool:
-        """Whether the node had time to run on after a bulk shutdown, and to crash later."""
+        """Whether the node may have crashed during a bulk shutdown, or run on and crashed later."""
+        if self.is_shutdown_unfinished:
+            return True
         return bool(self.shutdown and self.time > self.shutdown.end_time + MAX_REBOOT_PAUSE)
 
 
@@ -87,16 +90,19 @@ def _classify_boot(history: TaskHistory, node: str, time: float, startup: Task |
     jobs = [job for job in history.list_jobs(node) if job.start_time < up_since]
     # Only the tasks since the last stopall show whether the node shut down.
     since = max((job.start_time for job in jobs if is_shutdown_task(job)), default=up_since)
-    shutdown = _fetch_shutdown(history.reader, history.list_node_tasks(node, since, up_since), time)
+    last_tasks = history.list_node_tasks(node, since, up_since)
+    shutdown = _fetch_shutdown(history.reader, last_tasks, time)
+    steps = [task for task in last_tasks if task == shutdown or task.operation in DEPARTURES]
+    # A task that dies with its node fails, and gets its end only after the boot.
+    is_unfinished = bool(shutdown) and any(t.failed and t.end_time >= up_since for t in steps)
     # A newly installed node has no shutdown task either. A list of tasks may also begin just after
     # the stopall, with the departures of the machines.
     ran_before = any(job.start_time < time - MINUTE for job in jobs) or any(
         task.operation not in DEPARTURES
         for task in history.list_node_tasks(node, end=time - MINUTE)
     )
-    return Boot(
-        node, time, ran_before and not shutdown and not history.is_hidden, shutdown, startup
-    )
+    is_crash = ran_before and not shutdown and not history.is_hidden
+    return Boot(node, time, is_crash, shutdown, startup, is_unfinished)
 
 
 def is_shutdown_task(task: Task) -> bool:

@@ -207,6 +207,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         error and normalize_error(error, entry.vm_id or entry.failed_vm_id),
         entry.has_thaw_error,
         parent and (parent.type, parent.user, parent.node),
+        parent and parent.boot and parent.boot.may_hide_crash,
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
         entry.vm_id if type_info.operation is Operation.CLONE else None,

@@ -191,13 +191,17 @@ def _describe_failed_subtask(
 ) -> str:
     if parent.task:
         actor = f" by {formatter.format_actor(parent)}" if not parent.is_backup_job else ""
-        context = f"a {parent.task.label}{actor}"
-    elif parent.boot:
-        context = f"the {'reboot' if parent.boot.shutdown else 'boot'} of {parent.node}"
+        context = f"during a {parent.task.label}{actor}"
+    elif not parent.boot:
+        context = f"during the shutdown of {parent.node}"
+    elif parent.boot.shutdown and not parent.boot.may_hide_crash:
+        context = f"during the reboot of {parent.node}"
+    elif task.start_time < parent.boot.up_since:
+        context = f"before the boot of {parent.node}"
     else:
-        context = f"the shutdown of {parent.node}"
+        context = f"during the boot of {parent.node}"
     subject = f" of {formatter.format_machines(group)}" if group[0].vm_id else ""
-    failure = f"failed{format_repetitions(group)} during {context}{format_task_error(group)}"
+    failure = f"failed{format_repetitions(group)} {context}{format_task_error(group)}"
     return f"The {task.label}{subject} {failure}"
 
 
