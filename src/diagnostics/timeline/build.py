@@ -137,7 +137,7 @@ def _list_unconfirmed_steps(backups: list[Entry]) -> list[Entry]:
 
 def _may_have_unseen_repetitions(scope: TimelineScope, entry: Entry) -> bool:
     lacks_logs = entry.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
-    may_be_elsewhere = entry.vm_id and scope.may_have_moved
+    may_be_elsewhere = (entry.vm_id or entry.backup) and scope.may_have_moved
     record_start = scope.history.complete_since if may_be_elsewhere else scope.record_start
     return entry.time <= record_start or lacks_logs
 
@@ -154,6 +154,9 @@ def _is_countable(
         return False  # other outages can be part of the lines about boots
     if first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
         return False  # a job that fails at once does not name its machines
+    names_failed_machines = first.failed and first.backup and first.backup.results
+    if names_failed_machines and logs.has_unread_failed_backups(first.time, group[-1].time):
+        return False
     if first.window and _may_lack_stops(scope, group):
         return False
     actions = {(entry.type, entry.subject) for entry in group}

@@ -153,6 +153,11 @@ class LogReader:
             for job in list_backup_jobs(scope.history, node)
         )
 
+    def has_unread_failed_backups(self, start: float, end: float) -> bool:
+        """Whether a backup between two times failed for machines that no log has named."""
+        unread = self._failed_backups - self._read_backups
+        return any(not task.vm_id and task.overlaps(start, end) for task in unread)
+
     def _keep_tasks_of_reachable_nodes(self, tasks: Iterable[Task]) -> list[Task]:
         """Drop the tasks of nodes that are offline or did not return their task list."""
         return [task for task in tasks if task.node in self._scope.history.indexes]

@@ -13,6 +13,7 @@ from tests.support.backup_nights import (
     add_failed_backup,
     backup_log_path,
 )
+from tests.support.events import START, add_task_at
 from tests.support.overrides import NODES, set_response
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
@@ -176,6 +177,28 @@ def test_the_unread_log_of_a_failed_run_makes_a_count_uncertain(ask_in_the_morni
     assert (
         f"backed up VM 102 (lab) {count}" in ask_in_the_morning(*runs, name="102", since="3d").text
     )
+
+
+def fail_backups_of_vm_102(*nights_ago):
+    return [add_backup_task(LAST_NIGHT - n * DAY, 100, 102, _102="no space") for n in nights_ago]
+
+
+@pytest.mark.parametrize(("is_lost", "count"), [(True, "repeatedly"), (False, "3 times")])
+def test_an_unread_log_may_have_another_failure_of_a_machine(ask_in_the_morning, is_lost, count):
+    lost = [set_response(backup_log_path(LAST_NIGHT - DAY), None, 500)] if is_lost else []
+    answer = ask_in_the_morning(*fail_backups_of_vm_102(0, 1, 2), *lost, name="102", since="3d")
+    assert f"failed to back up VM 102 (lab) {count}" in answer.text
+
+
+@pytest.mark.parametrize(("is_lost", "count"), [(True, "at least twice"), (False, "twice")])
+def test_a_job_may_also_have_failed_on_a_node_whose_tasks_are_missing(
+    ask_in_the_morning, is_lost, count
+):
+    migration = add_task_at(LAST_NIGHT - START - 36 * HOUR, "qmigrate", 102)
+    lost = [set_response("/nodes/pve2/tasks?source=all", None, 596)] if is_lost else []
+    state = *fail_backups_of_vm_102(0, 2), migration, *lost
+    answer = ask_in_the_morning(*state, name="102", since="3d")
+    assert f"failed to back up VM 102 (lab) {count}" in answer.text
 
 
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
