@@ -685,3 +685,14 @@ def test_a_count_of_crashes_allows_for_one_during_a_shutdown(ask):
         cut_power(sim, start=at(hour), end=at(hour, 1))
     cut_power_during_shutdown(sim)
     assert "Node pve2 booted 3 or more times" in ask(sim).data["attention"][0]
+
+
+@pytest.mark.parametrize(("loss", "is_exact"), [(NO_LOSS, True), (Loss("/rrddata$", 1), False)])
+def test_a_count_of_stops_without_a_task_needs_the_rrd_data(ask, loss, is_exact):
+    sim = build_cluster()
+    guest = sim.history.guests[0]
+    for hour in range(5):
+        sim.schedule(at(hour), guest_actions.exit_without_task, guest)
+        sim.schedule(at(hour, 30), guest_actions.start, guest, "bob@pve")
+    count = "5 times" if is_exact else "4 or more times"
+    assert f"without a Proxmox task on record {count}" in ask(sim, "web-00", loss=loss).text

@@ -169,6 +169,8 @@ def _is_countable(
 def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
     if group[0].type in (InferredEvent.STOP_BEFORE_BOOT, InferredEvent.STOP_WITH_NODE):
         return True  # such a stop is listed only if RRD data dates it
+    if scope.reader.timeouts:
+        return True  # without its RRD data, any stop can be missing
     # A stop after which HA restarted the machine appears only as that restart.
     return any(scope.machines[entry.vm_id].managed for entry in group if entry.vm_id)
 
