@@ -1,6 +1,6 @@
 """Builds the timeline of a period from tasks, node boots and machine uptimes."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable
 from itertools import chain
 from typing import NamedTuple
 
@@ -159,11 +159,16 @@ def _is_countable(
         return False
     if first.window and _may_lack_stops(scope, group):
         return False
-    actions = {(entry.type, entry.subject) for entry in group}
+    actions = set(map(_identify_action, group))
     return len(group) == 1 or not any(
-        (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
+        _identify_action(entry) in actions and first.time <= entry.time <= group[-1].time
         for entry in hidden
     )
+
+
+def _identify_action(entry: Entry) -> Hashable:
+    """A line may name a destroyed machine only by its ID, which other machines have had too."""
+    return entry.type, entry.vm_id or entry.subject
 
 
 def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:

@@ -497,3 +497,24 @@ def test_an_interval_of_days_is_rounded_to_the_nearest_day(ask, gaps, interval):
 def test_an_uptime_is_rounded_down(ask):
     uptime = set_machine("qemu/100", uptime=4 * DAY - HOUR)
     assert "running, up 3 days" in ask(uptime, tool="list_machines", name="100").text
+
+
+def test_a_count_does_not_omit_the_start_of_another_machine_with_the_same_id(ask):
+    def start_after_failure(at, vm_id):
+        yield add_task_at(at, "qmstart", vm_id, status="no bridge")
+        yield add_task_at(at + 30, "qmstart", vm_id)
+
+    tasks = (
+        *start_after_failure(-9 * HOUR, 900),
+        add_task_at(-8 * HOUR, "qmdestroy", 900),
+        add_task_at(-7 * HOUR, "qmcreate", 900),
+        add_task_at(-6 * HOUR, "qmstart", 900),
+        add_task_at(-5 * HOUR, "qmdestroy", 900),
+        *start_after_failure(-4 * HOUR, 102),
+        *start_after_failure(-3 * HOUR, 102),
+        # These fill the timeline, so that it merges the retries and omits the ordinary start.
+        *(add_task_at(-n * 60, "qmstop", 800 + n, f"user{n}@pve") for n in range(16)),
+        *(add_task_at(-n * 60, "qmstart", 700 + n, f"user{n}@pve") for n in range(16)),
+    )
+    events = ask(*tasks, since="1d").data["done"]
+    assert "09:00 to 15:00 alice@pve started VM 102 (broken), VM 900." in events  # not "3 times"
