@@ -5,7 +5,7 @@ from itertools import pairwise
 
 from tests.truth.checks.silence import list_dead_guests
 from tests.truth.cluster.backups import STORAGE_ERROR
-from tests.truth.cluster.history import DAY, HA, MINUTE, ROOT, Fact, History, Verb
+from tests.truth.cluster.history import DAY, FOREVER, HA, MINUTE, ROOT, Fact, History, Task, Verb
 from tests.truth.proxmox.task_lists import list_retained_tasks
 
 SITUATIONS = {
@@ -22,7 +22,16 @@ SITUATIONS = {
     "dead guest whose start is forgotten",
     "dead guest whose stop is older than the tasks",
     "dead guest with a long task",
+    "node that is still cut off",
+    "cut-off node whose network came back",
+    "cut-off node that was reset",
+    "power failure during a node's bulk shutdown",
+    "power failure during a shutdown by HA",
+    "power failure during a user's shutdown",
+    "power failure during a backup job",
+    "power failure during a manual backup",
 }
+INTERRUPTED_SHUTDOWNS = {ROOT: "a node's bulk shutdown", HA: "a shutdown by HA"}  # by actor
 
 
 def find_situations(history: History) -> Iterator[str]:
@@ -47,7 +56,7 @@ def find_situations(history: History) -> Iterator[str]:
             and sum(g.vm_id == fact.guest.vm_id for g in history.guests) > 1
         ):
             yield "reused ID"
-    if any(task.actor == HA and not history.nodes[task.node].is_up for task in tasks):
+    if any(task.actor == HA and not history.nodes[task.node].is_online for task in tasks):
         yield "logs of HA on an offline node"
     if len(history.nodes) > 1 and any(t.status == STORAGE_ERROR and not t.id for t in tasks):
         yield "backup job without its storage"
@@ -57,6 +66,30 @@ def find_situations(history: History) -> Iterator[str]:
             if (first.verb, first.user, second.verb) == (Verb.BULK_SHUTDOWN, ROOT, Verb.POWER_LOSS):
                 yield "crash after a bulk shutdown by root"
     yield from _find_hidden_deaths(history)
+    yield from _find_disconnections(facts)
+    yield from _find_interruptions(tasks)
+
+
+def _find_disconnections(facts: list[Fact]) -> Iterator[str]:
+    crashes = {(fact.node, fact.span.start) for fact in facts if fact.verb is Verb.CRASH}
+    for fact in facts:
+        if fact.verb is not Verb.DISCONNECTION or fact.span.seconds < 30 * MINUTE:
+            continue
+        if fact.span.end == FOREVER:
+            yield "node that is still cut off"
+        elif (fact.node, fact.span.end) in crashes:
+            yield "cut-off node that was reset"
+        else:
+            yield "cut-off node whose network came back"
+
+
+def _find_interruptions(tasks: list[Task]) -> Iterator[str]:
+    for task in (task for task in tasks if task.status == "unexpected status"):
+        if task.type == "vzdump":
+            action = "a backup job" if task.user == ROOT else "a manual backup"
+        else:
+            action = INTERRUPTED_SHUTDOWNS.get(task.actor, "a user's shutdown")
+        yield f"power failure during {action}"
 
 
 def _find_hidden_deaths(history: History) -> Iterator[str]:
