@@ -86,6 +86,17 @@ def test_a_watch_only_server_offers_only_the_list_tools(
     assert f"Available tools: {', '.join(tools)}." in refused["content"][0]["text"]
 
 
+@pytest.fixture
+def default_sigint() -> Iterator[None]:
+    """Let new processes get SIGINT as in a terminal, even if this one ignores or blocks it."""
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    blocked = signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
+    yield
+    signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+    signal.signal(signal.SIGINT, handler)
+
+
+@pytest.mark.usefixtures("default_sigint")
 def test_a_server_with_invalid_settings_keeps_running_until_ctrl_c(start_server):
     # The URL is invalid rather than empty, so that a developer's .env cannot supply one.
     server = start_server(PROXMOX_URL="http://pve.lan")
