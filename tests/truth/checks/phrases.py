@@ -31,7 +31,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
     rf"{_NODES} (?:rebooted|shut down)": {Verb.NODE_SHUTDOWN},
     rf"{_NODES} is offline after a bulk shutdown": {Verb.BULK_SHUTDOWN},
-    r"and later went offline": _OUTAGE,
+    r"and later went offline": _OUTAGE | {Verb.LOSS_OF_CONTACT},
     rf"RRD data comes from {_NODES}.* was down": _OUTAGE,
     rf"{_NODES} (?:was|were|went) (?:off|offline|down)\b": _OUTAGE,
     rf"(?:{_NODES} |^|and later )booted": {Verb.BOOT},
