@@ -1,6 +1,6 @@
 """Builds the timeline of a period from tasks, node boots and machine uptimes."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable
 from itertools import chain
 from typing import NamedTuple
 
@@ -138,7 +138,7 @@ def _list_unconfirmed_steps(backups: list[Entry]) -> list[Entry]:
 
 def _may_have_unseen_repetitions(scope: TimelineScope, entry: Entry) -> bool:
     lacks_logs = entry.type is InferredEvent.HA_RESTART and bool(scope.reader.timeouts)
-    may_be_elsewhere = entry.vm_id and scope.may_have_moved
+    may_be_elsewhere = (entry.vm_id or entry.backup) and scope.may_have_moved
     record_start = scope.history.complete_since if may_be_elsewhere else scope.record_start
     return entry.time <= record_start or lacks_logs
 
@@ -155,18 +155,28 @@ def _is_countable(
         return False  # other outages can be part of the lines about boots
     if first.type == "vzdump" and first.vm_id and _has_failed_job_during(scope, group):
         return False  # a job that fails at once does not name its machines
+    names_failed_machines = first.failed and first.backup and first.backup.results
+    if names_failed_machines and logs.has_unread_failed_backups(first.time, group[-1].time):
+        return False
     if first.window and _may_lack_stops(scope, group):
         return False
-    actions = {(entry.type, entry.subject) for entry in group}
+    actions = set(map(_identify_action, group))
     return len(group) == 1 or not any(
-        (entry.type, entry.subject) in actions and first.time <= entry.time <= group[-1].time
+        _identify_action(entry) in actions and first.time <= entry.time <= group[-1].time
         for entry in hidden
     )
+
+
+def _identify_action(entry: Entry) -> Hashable:
+    """A line may name a destroyed machine only by its ID, which other machines have had too."""
+    return entry.type, entry.vm_id or entry.subject
 
 
 def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
     if group[0].type in (InferredEvent.STOP_BEFORE_BOOT, InferredEvent.STOP_WITH_NODE):
         return True  # such a stop is listed only if RRD data dates it
+    if scope.reader.timeouts:
+        return True  # without its RRD data, any stop can be missing
     # A stop after which HA restarted the machine appears only as that restart.
     return any(scope.machines[entry.vm_id].managed for entry in group if entry.vm_id)
 

@@ -1,6 +1,6 @@
 """One tool call with its answer, and what the rendered data could reveal to it."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta
 from enum import Enum
 from typing import NamedTuple
@@ -40,6 +40,7 @@ class Case:
     period: Span | None  # as requested
     selected: Guest | None  # the guest whose name is the call's filter
     lost: list[str]  # the paths whose responses failed
+    claims_by_event: dict[int, list] = field(default_factory=dict)  # the cache of `parse_event`
 
     @property
     def history(self) -> History:
@@ -57,12 +58,12 @@ class Case:
 
     @property
     def sentences(self) -> list[str]:
-        return [sentence for field in SENTENCE_FIELDS for sentence in self.get_list(field)]
+        return [sentence for name in SENTENCE_FIELDS for sentence in self.get_list(name)]
 
     @property
     def is_impaired(self) -> bool:
         """Whether a response was lost, or a node is offline."""
-        return bool(self.lost) or not all(node.is_up for node in self.history.nodes.values())
+        return bool(self.lost) or not all(node.is_online for node in self.history.nodes.values())
 
     def find_step(self, moment: int) -> int:
         """Return the seconds per row of the RRD data that the answer can have used for a time."""
@@ -85,7 +86,7 @@ class Case:
     def list_visible_tasks(self, node: str) -> list[Task]:
         """Return the tasks of a node that the call could list."""
         retained = self.api.retained[node]
-        if self.history.nodes[node].is_up and f"/nodes/{node}/tasks" not in self.lost:
+        if self.history.nodes[node].is_online and f"/nodes/{node}/tasks" not in self.lost:
             return retained
         return [] if "/cluster/tasks" in self.lost else task_lists.list_broadcast_tasks(retained)
 
@@ -140,8 +141,8 @@ class Case:
     def last_day(self) -> Span:
         return Span(self.history.now - DAY, self.history.now)
 
-    def get_list(self, field: str) -> list:
-        return self.answer.data.get(field, [])
+    def get_list(self, name: str) -> list:
+        return self.answer.data.get(name, [])
 
 
 def find_event_span(event: Row) -> Span:
