@@ -5,18 +5,20 @@ A resume that cannot free the saved memory fails, but the VM runs and keeps the 
 its tasks tell the two apart. A VM that was only unlocked loads the memory too, and is not checked.
 """
 
+from itertools import takewhile
+
 from ..cluster.tasks.logs import build_log_endpoint
-from ..cluster.tasks.task import Task, parse_log_lines
+from ..cluster.tasks.task import KILLED_STATUS, Task, parse_log_lines
 from ..models import ProxmoxError
-from ..transport.errors import is_unanswered
 from ..transport.reader import ClusterReader
 from .request import PowerRequest
 
 RESUME_TYPES = ("qmstart", "qmresume")
+MAX_START_LOGS = 30
 RESUMED_LINE = "Resumed VM"  # the guest runs by then
 UNKNOWN_AGE_NOTE = (
-    "The VM was locked as hibernated, and its tasks do not show since when, so a start loads saved "
-    "memory of unknown age."
+    "The VM was locked as hibernated, and its tasks do not prove that it has not run since, so a "
+    "start loads saved memory of unknown age."
 )
 
 
@@ -37,10 +39,9 @@ def check_saved_memory(reader: ClusterReader, request: PowerRequest) -> str:
     """Return a note if the memory's age is unknown. Raises ProxmoxError if it may be outdated."""
     machine = request.before
     hibernation, later_starts = _find_last_hibernation(request.earlier_tasks)
-    endpoints = {task: build_log_endpoint(task, parse_log_lines) for task in later_starts}
-    logs = list(reader.fetch_many(endpoints).values())
-    lines = (line for log in logs if isinstance(log, list) for line in log)
-    if any(line.startswith(RESUMED_LINE) for line in lines):
+    endpoints = {t: build_log_endpoint(t, parse_log_lines) for t in later_starts[:MAX_START_LOGS]}
+    logs = [log for log in reader.fetch_many(endpoints).values() if isinstance(log, list)]
+    if any(line.startswith(RESUMED_LINE) for log in logs for line in log):
         raise ProxmoxError(
             f"{machine.label} is locked as hibernated, but a task's log shows that it was resumed "
             "after its last known hibernation. A start would load saved memory that is older than "
@@ -49,27 +50,28 @@ def check_saved_memory(reader: ClusterReader, request: PowerRequest) -> str:
             f"vmstate on {machine.node}, and the VM can then be started. After qm unlock, Proxmox "
             "would still load the memory.",
         )
-    if not request.has_read_tasks or any(map(is_unanswered, logs)):
+    if not request.has_read_tasks or len(logs) < len(later_starts):
         raise ProxmoxError(
-            f"{machine.label} is locked as hibernated, and its tasks or their logs did not arrive, "
-            "so it is unknown whether its saved memory is older than its disks",
-            "Try again in a minute.",
+            f"{machine.label} is locked as hibernated, and not all of its tasks and their logs "
+            "were read, so it is unknown whether its saved memory is older than its disks",
+            "Try again in a minute. If that fails too, ask an administrator to check whether the "
+            "VM has run since its hibernation.",
         )
-    have_failed = all(task.failed for task in later_starts)
-    have_logs = all(isinstance(log, list) for log in logs)
-    return "" if hibernation and have_failed and have_logs else UNKNOWN_AGE_NOTE
+    # A task that died with its node may have lost the end of its log.
+    have_failed_early = all(task.failed and task.status != KILLED_STATUS for task in later_starts)
+    return "" if hibernation and have_failed_early else UNKNOWN_AGE_NOTE
 
 
 def _find_last_hibernation(tasks: list[Task]) -> tuple[Task | None, list[Task]]:
-    """Return the last successful hibernation, and the starts that may have resumed it.
+    """Return the last hibernation if it is known to have succeeded, and the starts after it.
 
     `tasks` are newest first. A token without Sys.Audit sees only its own starts. One that succeeded
-    has removed the lock of its time, so it says nothing about a hibernation that is not on record.
+    has removed the lock of its time, so a hibernation that is not on record came after it.
     """
     starts: list[Task] = []
     for task in tasks:
-        if task.type == "qmsuspend" and task.succeeded:
-            return task, starts
+        if task.type == "qmsuspend" and (task.succeeded or task.status == KILLED_STATUS):
+            return task if task.succeeded else None, starts
         if task.type in RESUME_TYPES:
             starts.append(task)
-    return None, [task for task in starts if not task.succeeded]
+    return None, list(takewhile(lambda t: t.failed or t.found_machine_running, starts))

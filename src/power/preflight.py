@@ -130,7 +130,7 @@ def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> No
             describe_migrated_copies(machine),
             "Ask the user to check the machine on the other cluster.",
         )
-    lacks_tasks = migration and machine.node not in history.indexes
+    lacks_tasks = migration and _may_be_copy(machine) and machine.node not in history.indexes
     if lacks_tasks or probe_migration_unread(history, machine):
         raise ProxmoxError(
             "A task list or log did not arrive, so it is unknown whether the last migration of "
@@ -139,13 +139,16 @@ def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> No
         )
 
 
+def _may_be_copy(machine: Machine) -> bool:
+    return not machine.runs and machine.lock in (None, "migrate")
+
+
 def _fetch_machine_and_history(
     reader: ClusterReader, machine: Machine
 ) -> tuple[Machine, TaskHistory]:
     """Return a machine with its running task. Only a possible copy needs the older tasks."""
     reader.fetch_nodes()  # so that no request goes to an offline node
-    may_be_copy = not machine.runs and machine.lock in (None, "migrate")
-    history = fetch_history(reader, reader.online if may_be_copy else ())
+    history = fetch_history(reader, reader.online if _may_be_copy(machine) else ())
     (machine,) = fetch_machines_with_tasks(reader, [machine], history)
     return machine, history
 

@@ -17,7 +17,7 @@ from urllib3.util.connection import allowed_gai_family
 
 from .workers import WorkerPool
 
-MAX_LOOKUP_THREADS = 100  # one for each host at most
+MAX_LOOKUP_THREADS = 100  # each call after a pause can leave one hanging
 
 Target = tuple[str, int]  # a host and a port
 Lookup = Future[list[Any]]  # of getaddrinfo

@@ -16,6 +16,7 @@ from tests.support.scenarios import healthy_scenario
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import run_scenario
 
+KILLED = "unexpected status"
 EARLY_FAILURE = add_task_at(-HOUR, "qmresume", 100, status="got timeout", log=RESUME_LOG[:1])
 EARLIER_RESUME = add_task_at(-3 * DAY, "qmstart", 100, log=RESUME_LOG)
 
@@ -53,12 +54,18 @@ def test_a_vm_that_was_resumed_since_is_not_started(act, state):
         ([*HIBERNATED, EARLY_FAILURE], False),
         (LOCKED_AS_HIBERNATED, True),
         ([*LOCKED_AS_HIBERNATED, EARLIER_RESUME], True),
+        ([*LOCKED_AS_HIBERNATED, FAILED_RESUME, add_task_at(-HOUR, "qmstart", 100)], True),
+        ([*HIBERNATED, FAILED_RESUME, add_task_at(0, "qmsuspend", 100, status=KILLED)], True),
+        ([*HIBERNATED, add_task_at(0, "qmstart", 100, status=KILLED)], True),
     ],
     ids=[
         "hibernated",
         "a resume failed early",
         "forgotten",
         "another user's hibernation is hidden",
+        "the same after a repair",
+        "a later hibernation was cut off",
+        "a resume was cut off",
     ],
 )
 def test_other_vms_with_the_lock_are_started(act, state, has_note):
@@ -66,17 +73,31 @@ def test_other_vms_with_the_lock_are_started(act, state, has_note):
     assert (posts, "loads saved memory of unknown age" in text) == (1, has_note)
 
 
-def lose_log(recorded):
-    (path,) = (path for path in recorded["before"] if ":qmresume:" in path)
-    recorded["before"][path]["hangs"] = True
+def break_log(**fault):
+    def override(recorded):
+        (path,) = (path for path in recorded["before"] if ":qmresume:" in path)
+        recorded["before"][path] |= fault
+
+    return override
+
+
+def fail_very_often(recorded):
+    for second in range(30):
+        add_task_at(second, "qmstart", 100, status="got timeout")(recorded)
 
 
 @pytest.mark.parametrize(
-    "fault", [lose_log, set_response("/nodes/pve1/tasks?source=all", None, 596)]
+    "fault",
+    [
+        break_log(hangs=True),
+        break_log(status=500),
+        fail_very_often,
+        set_response("/nodes/pve1/tasks?source=all", None, 596),
+    ],
 )
 def test_a_start_waits_for_the_tasks_and_their_logs(act, fault):
     text, posts = act("start_machine", *HIBERNATED, EARLY_FAILURE, fault)
-    assert (posts, text.endswith("Try again in a minute.")) == (0, True)
+    assert (posts, "Try again in a minute." in text) == (0, True)
 
 
 @pytest.mark.parametrize(
@@ -95,3 +116,4 @@ def test_a_vm_that_a_task_has_stopped_is_not_listed_as_hibernated(ask, task_type
     stop = [FAILED_RESUME, add_task_at(-HOUR, task_type, 100)] if task_type else []
     text = ask(*HIBERNATED, *stop, tool="list_machines", name="100").text
     assert ("locked as hibernated" in text) is (task_type is None)
+    assert ("may be outdated, even after qm unlock" in text) is (task_type is not None)

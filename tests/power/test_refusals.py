@@ -14,7 +14,7 @@ from src.models import ProxmoxError
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
 from tests.support.faults import delay_response
-from tests.support.overrides import ensure_response, set_machine, set_response, set_row
+from tests.support.overrides import ensure_response, set_machine, set_response, set_row, set_storage
 from tests.support.power_states import (
     FAILED_RESUME,
     HIBERNATED,
@@ -185,3 +185,20 @@ def test_what_changes_during_slow_checks_is_refused(monkeypatch, change, phrase)
     slow = delay_response(f"{VM}/pending", 2)
     text, cluster = try_action(monkeypatch, Refusal("reboot", "", ()), slow, change_after_a_second)
     assert (phrase in text, cluster.posts) == (True, [])
+
+
+@pytest.mark.parametrize(("lock", "posts"), [("mounted", 1), ("snapshot", 0)])
+def test_a_list_that_was_not_needed_is_not_called_late(monkeypatch, lock, posts):
+    came_back = STOPPED, add_task_at(-DAY, "qmigrate", 100), set_machine("qemu/100", lock=lock)
+    text, cluster = try_action(monkeypatch, Refusal("start", "", came_back))
+    assert (len(cluster.posts), "did not arrive" in text) == (posts, False)
+
+
+def test_a_start_after_a_slow_status_still_warns_of_a_full_storage(monkeypatch):
+    def delay_status(recorded):
+        status = {"status": 200, "data": {"vmid": 100, "status": "stopped"}, "seconds": 9.5}
+        recorded["before"][f"{VM}/status/current"] = status
+
+    full = STOPPED, set_storage("local", "pve1", used=99, total=100), delay_status
+    text, _ = try_action(monkeypatch, Refusal("start", "", full))
+    assert 'Storage "local" is 99% full' in text

@@ -131,3 +131,35 @@ def test_an_old_list_of_pools_does_not_pass_for_the_nodes_probe(monkeypatch):
     overview = server.call(hanging=POOLS)
     assert has_finding(overview, "CRITICAL: Node pve1 is")
     assert has_finding(overview, 'CRITICAL: ZFS pool "tank"')
+
+
+@pytest.mark.parametrize(("hours", "gaps"), [(0.9, 0), (5, 1)])
+def test_the_overview_gives_the_age_of_an_old_reading_of_the_disks(monkeypatch, hours, gaps):
+    disks = set_response("/nodes/pve1/disks/list", [FAILING_DISK | {"health": "PASSED"}])
+    server = Server(monkeypatch, disks)
+    server.call()
+    server.cluster.clock.sleep(hours * HOUR)
+    line = (
+        "current disk health on pve1: the last reading is 5 h old, and list_storage reads it anew"
+    )
+    assert [gap for gap in server.client.get_overview().not_seen if "disk health" in gap] == [
+        line
+    ] * gaps
+    assert len(server.cluster.requests_to("/nodes/pve1/disks/list")) == 1
+    assert "reading" not in " ".join(server.client.get_all_storage().notes)
+
+
+def test_damaged_files_stay_critical_while_the_pool_gets_worse(monkeypatch):
+    server = Server(monkeypatch, *set_pool(errors="3 data errors"))
+    server.call()
+    server.cluster.change_to(healthy_recording(*set_pool("DEGRADED")))
+    finding = 'CRITICAL: ZFS pool "tank" on pve1 is DEGRADED: "3 data errors"'
+    assert has_finding(server.call(hanging=POOL), finding)
+
+
+def test_a_new_failure_is_not_blamed_on_the_disk_of_a_repaired_one(monkeypatch):
+    server = Server(monkeypatch, *set_pool("DEGRADED"))
+    server.call()
+    for state in ("ONLINE", "DEGRADED"):
+        server.cluster.change_to(healthy_recording(*set_pool(state)))
+        assert "/dev/sdb" not in " ".join(server.call(hanging=POOL).attention)

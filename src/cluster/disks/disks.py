@@ -283,9 +283,15 @@ def _fetch_old_pool_rows(
 
 def _add_last_details(reader: ClusterReader, pool: ZfsPool) -> ZfsPool:
     """Details with another state than the list's are from before a failure or a repair."""
-    details = reader.get_cached_response(_build_details_endpoint(pool.node, pool.name))
-    if not details or details.get("state", pool.health) != pool.health:
+    endpoint = _build_details_endpoint(pool.node, pool.name)
+    details = reader.get_cached_response(endpoint)
+    if not details:
         return pool
+    if details.get("state", pool.health) != pool.health:
+        if pool.health == "ONLINE":
+            reader.invalidate(endpoint)
+            return pool
+        details = DeviceTree(errors=details.get("errors", ""))  # damaged files stay damaged
     return pool._replace(details=details, late_subject=_format_details_gap_label(pool.name))
 
 

@@ -13,6 +13,7 @@ from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.errors import is_unsupported
 from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ...transport.values import parse_rows
 from .logs import fetch_vzdump_logs
@@ -310,11 +311,11 @@ def find_last_failed_start(tasks: Iterable[Task]) -> Task | None:
 def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task] | None:
     """Fetch a machine's latest tasks, newest first, from its current node. Bypasses the cache.
 
-    Returns None if the request fails.
+    Returns None if the request fails, unless the API has no task list at all.
     """
     limit = 2000 if machine.lock == "suspended" else 20  # many consoles can follow a resume
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit={limit}"
     tasks = reader.fetch(Endpoint(path, timeout=5.0, parse=parse_tasks))
     if isinstance(tasks, ProxmoxError):
-        return None
+        return [] if is_unsupported(tasks) else None
     return sorted(tasks, key=lambda task: -task.start_time)
