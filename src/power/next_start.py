@@ -4,9 +4,8 @@ Anything that is unknown lets the reboot pass. So does an inactive storage, beca
 looks the same if its `df` takes 2 s. A deleted volume, a bridge and a PCI device are not checked.
 """
 
-import re
-
 from ..cluster.guests.config import (
+    EXISTING_VOLUME,
     GuestConfig,
     Volume,
     VolumeKind,
@@ -24,10 +23,6 @@ from ..transport.reader import ClusterReader
 from ..transport.storage_config import STORAGE_CONFIGS, is_configured_for
 from ..transport.values import parse_bool
 from .request import PowerRequest
-
-# A pending mount point such as local:8 does not exist yet. If Proxmox cannot create it, the change
-# stays pending, and the container starts without it.
-EXISTING_VOLUME = re.compile(r"[A-Za-z][\w.-]*:(?![\d.]+$).+")
 
 Cause = tuple[str, str]  # what is wrong, and how to fix it
 

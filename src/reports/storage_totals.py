@@ -2,22 +2,54 @@
 
 Only a guest's configuration has the sizes of all its disks. A total therefore needs the
 configuration of every guest on a local storage's node, or in a shared storage's cluster. Two
-storages on one thin pool or ZFS pool each have their own total.
+storages on one thin pool or ZFS pool each have their own total, which names the other.
 """
 
 from collections import defaultdict
+from typing import NamedTuple
 
-from ..cluster.guests.config import Volume, fetch_configs
+from ..cluster.guests.config import (
+    Volume,
+    build_pending_changes_endpoint,
+    fetch_configs,
+    list_pending_disks,
+)
 from ..cluster.guests.machines import CREATION_LOCKS, probe_sees_all_guests
-from ..cluster.storage.storages import fetch_merged_storages, holds_guest_disks, list_node_storages
-from ..models import Storage
-from ..text.formatting import format_bytes, format_percent, group_by, join_truncated
+from ..cluster.storage.shared_space import (
+    fetch_storages_in_same_space,
+    is_same_file_system,
+    list_possible_sharers,
+)
+from ..cluster.storage.storages import (
+    fetch_falsely_shared_names,
+    fetch_merged_storages,
+    holds_guest_disks,
+    list_node_storages,
+)
+from ..cluster.storage.thin_pools import fetch_storages_on_same_thin_pool
+from ..models import Machine, Storage
+from ..text.formatting import (
+    format_bytes,
+    format_percent,
+    group_by,
+    inflect,
+    join_present,
+    join_truncated,
+)
+from ..text.names import format_storage_names, join_machine_names
 from ..text.sanitize import quote
 from ..transport.reader import ClusterReader
 from ..transport.storage_config import CLUSTER_STORAGE
+from ..transport.values import parse_rows
 from .selection import Details, Selection
 
-DisksByStorage = dict[tuple[str, str], list[Volume]]  # by the names of the node and the storage
+
+class GuestDisk(NamedTuple):
+    machine: Machine
+    volume: Volume
+
+
+DisksByStorage = dict[tuple[str, str], list[GuestDisk]]  # by the names of the node and the storage
 
 COVERAGE_NOTE = (
     "These are sizes, and list_storage has the usage. Stopped guests and templates are counted, "
@@ -35,23 +67,37 @@ def fetch_storage_totals(selection: Selection) -> Details:
     if reader.fetch_error(CLUSTER_STORAGE):
         return Details(storage_totals=["No storage has a total: their list could not be read."])
     disks_by_storage, incomplete_nodes = _fetch_disks(selection)
+    storages = _fetch_storages(reader, disks_by_storage)
+    falsely_shared = fetch_falsely_shared_names(reader)
     lines = []
     without_total = []
-    for storage in _fetch_storages(reader, disks_by_storage):
+    sizeless: list[GuestDisk] = []
+    for storage in storages:
         # HA can move a guest to a node that a shared storage excludes, and its disks stay there.
         nodes = shown_nodes | filtered_nodes if storage.shared else set(storage.nodes)
         disks = [disk for node in nodes for disk in disks_by_storage[node, storage.storage]]
         if nodes & filtered_nodes or not (disks or nodes & shown_nodes & incomplete_nodes):
             continue
         # The size 0 means that a container's volume has no limit.
-        if storage.type and all(disk.size for disk in disks) and not nodes & incomplete_nodes:
-            lines.append(_describe_total(storage, disks))
+        without_size = [disk for disk in disks if not disk.volume.size]
+        sizeless += without_size
+        if storage.storage in falsely_shared:
+            lines.append(_describe_falsely_shared(storage))
+        elif storage.type and not (without_size or nodes & incomplete_nodes):
+            neighbours = [
+                other
+                for other in storages
+                if disks_by_storage.get((storage.nodes[0], other.storage))
+                if other.nodes == storage.nodes and other is not storage
+            ]
+            sharing = _explain_sharing(reader, storage, neighbours)
+            lines.append(join_present(_describe_total(storage, disks), sharing, separator=" "))
         elif disks or holds_guest_disks(storage):
             without_total.append(storage)
     if lines:
         lines.append(COVERAGE_NOTE)
     if without_total:
-        lines.append(_describe_missing_totals(without_total))
+        lines.append(_describe_missing_totals(without_total, sizeless))
     return Details(storage_totals=lines)
 
 
@@ -63,11 +109,14 @@ def _fetch_disks(selection: Selection) -> tuple[DisksByStorage, set[str]]:
     incomplete_nodes = set() if probe_sees_all_guests(reader) else set(reader.nodes)
     for machine in selection.shown:
         config = configs.get(machine.vm_id)
+        has_pending = machine.live and machine.runs  # a stopped guest's configuration includes them
+        pending = reader.fetch(build_pending_changes_endpoint(machine)) if has_pending else []
+        is_known = config and config.is_complete and isinstance(pending, list)
         # A cached configuration can be older than the lock.
-        if not (config and config.is_complete) or machine.lock in CREATION_LOCKS:
+        if not is_known or machine.lock in CREATION_LOCKS:
             incomplete_nodes.add(machine.node)
-        for disk in config.disks if config else ():
-            disks_by_storage[machine.node, disk.storage].append(disk)
+        for volume in [*(config.disks if config else ()), *list_pending_disks(parse_rows(pending))]:
+            disks_by_storage[machine.node, volume.storage].append(GuestDisk(machine, volume))
     return disks_by_storage, incomplete_nodes
 
 
@@ -83,9 +132,31 @@ def _fetch_storages(reader: ClusterReader, disks_by_storage: DisksByStorage) -> 
     return [storage for storage in listed if storage.type != "lvm"] + unlisted
 
 
-def _describe_total(storage: Storage, disks: list[Volume]) -> str:
-    copies_by_volume = group_by(disks, lambda disk: disk.name)  # two guests can share a volume
-    size = sum(max(disk.size or 0 for disk in copies) for copies in copies_by_volume.values())
+def _explain_sharing(reader: ClusterReader, storage: Storage, others: list[Storage]) -> str:
+    """Name those of a node's `others` whose disks fill the same pool or file system."""
+    if storage.shared:
+        return ""
+    if storage.type == "lvmthin":
+        sharers = fetch_storages_on_same_thin_pool(reader, storage, others)
+    else:
+        candidates = list_possible_sharers(storage, others)
+        candidates += (other for other in others if is_same_file_system(storage, other))
+        sharers = fetch_storages_in_same_space(reader, storage, candidates) if candidates else []
+    names = format_storage_names(other.storage for other in sharers if other is not storage)
+    return names and f"The disks on {names} appear to use the same space, and are not included."
+
+
+def _describe_falsely_shared(storage: Storage) -> str:
+    return (
+        f"Storage {quote(storage.storage)} ({storage.type}) has no total: it is marked as shared, "
+        "but its nodes report different sizes."
+    )
+
+
+def _describe_total(storage: Storage, disks: list[GuestDisk]) -> str:
+    volumes = (disk.volume for disk in disks)
+    copies_by_volume = group_by(volumes, lambda volume: volume.name)  # two guests can share one
+    size = sum(max(copy.size or 0 for copy in copies) for copies in copies_by_volume.values())
     where = f"{'shared by' if storage.shared else 'on'} {join_truncated(sorted(storage.nodes))}"
     text = (
         f"Storage {quote(storage.storage)} ({storage.type}) {where}: the disks of all its guests "
@@ -97,12 +168,16 @@ def _describe_total(storage: Storage, disks: list[Volume]) -> str:
     return f"{text}."
 
 
-def _describe_missing_totals(storages: list[Storage]) -> str:
+def _describe_missing_totals(storages: list[Storage], sizeless: list[GuestDisk]) -> str:
     names = []
     for name, copies in group_by(storages, lambda storage: storage.storage).items():
         nodes = join_truncated(storage.nodes[0] for storage in copies if not storage.shared)
         names.append(f"{quote(name)} on {nodes}" if nodes else quote(name))
-    return (
+    text = (
         "These storages have no total, because some of their disks or sizes may be unknown: "
         f"{'; '.join(names)}."
     )
+    guests = sorted({disk.machine.vm_id: disk.machine for disk in sizeless}.items())
+    if owners := join_machine_names(machine for _, machine in guests):
+        text += f" {owners} {inflect(guests, 'has', 'have')} a disk without a configured size."
+    return text

@@ -1,5 +1,7 @@
 """Test the total size of the guests' disks on each storage."""
 
+import re
+
 import pytest
 
 from src.reports.storage_totals import COVERAGE_NOTE
@@ -125,8 +127,10 @@ INCOMPLETE = {
 @pytest.mark.parametrize("case", INCOMPLETE)
 def test_one_line_names_the_storages_without_a_total(list_totals, case):
     (line,) = list_totals(INCOMPLETE[case], node="pve2")
-    assert line.startswith(NO_TOTAL)
-    assert line.endswith('"thin" on pve2.')
+    names, _, owners = line.partition(". ")
+    assert names.startswith(NO_TOTAL)
+    assert names.removesuffix(".").endswith('"thin" on pve2')
+    assert bool(owners) is case.startswith("a volume without")
 
 
 def test_a_storage_that_is_not_listed_has_no_total(list_totals):
@@ -149,3 +153,61 @@ def test_without_the_list_of_storages_none_is_named(list_totals):
     failure = set_response("/cluster/resources?type=storage", None, 500, "got timeout")
     assert list_totals(failure) == ["No storage has a total: their list could not be read."]
     assert list_totals(failure, name="100") == []
+
+
+PENDING = "/nodes/pve2/qemu/300/pending"
+
+
+@pytest.mark.parametrize(
+    ("path", "row", "size"),
+    [
+        (PENDING, {"key": "sata0", "pending": "thin:vm-300-disk-1,size=700G"}, "712.0"),
+        (PENDING, {"key": "scsi0", "pending": "thin:vm-300-disk-0,ssd=1,size=4G"}, "12.0"),
+        ("/nodes/pve2/lxc/310/pending", {"key": "mp0", "pending": "thin:8,mp=/srv"}, "12.0"),
+    ],
+    ids=["a new disk", "a changed disk", "not allocated yet"],
+)
+def test_a_pending_disk_counts_once_it_is_allocated(list_totals, path, row, size):
+    assert any(
+        line.startswith(f"{THIN}{size} GiB") for line in list_totals(set_response(path, [row]))
+    )
+
+
+def test_unread_pending_changes_leave_a_total_out(list_totals):
+    lines = list_totals(set_response(PENDING, None, 500))
+    assert not any(line.startswith(THIN) for line in lines)
+
+
+@pytest.mark.parametrize(("second_size", "has_total"), [(800, False), (400.5, True)])
+def test_a_shared_directory_has_a_total_only_if_its_sizes_agree(
+    list_totals, second_size, has_total
+):
+    sizes = dict.fromkeys(NODES, 400) | {"pve2": second_size}
+    copies = [add_storage("nas", n, "dir", shared=1, maxdisk=int(sizes[n] * GIB)) for n in NODES]
+    (line,) = (line for line in list_totals(*copies) if line.startswith('Storage "nas"'))
+    assert ("% of its" in line, "report different sizes" in line) == (has_total, not has_total)
+
+
+@pytest.mark.parametrize(("other_pool", "is_shared"), [("data", True), ("other", False)])
+@pytest.mark.parametrize("kind", ["lvmthin", "zfspool"])
+def test_storages_on_one_pool_name_each_other(list_totals, kind, other_pool, is_shared):
+    pools = {"thin": "data", "second": other_pool}
+    configs = [
+        {"storage": name, "vgname": "pve", "thinpool": pool}
+        if kind == "lvmthin"
+        else {"storage": name, "pool": f"{pool}/{name}"}
+        for name, pool in pools.items()
+    ]
+    lines = list_totals(
+        *(add_storage(name, "pve2", kind) for name in pools),
+        set_response("/storage", configs),
+        set_response(CONTAINER, {"rootfs": "second:vm-310-disk-0,size=8G"}),
+    )
+    for name, other in (("thin", "second"), ("second", "thin")):
+        (line,) = (line for line in lines if line.startswith(f'Storage "{name}"'))
+        assert (f'The disks on storage "{other}" appear to use the same space' in line) is is_shared
+
+
+def test_the_guest_of_a_volume_without_a_size_is_named(list_totals):
+    lines = list_totals(set_response(CONTAINER, {"rootfs": "thin:subvol-310-disk-0,size=0"}))
+    assert re.search(r"\. CT 310 \(\w+\) has a disk without a configured size\.$", lines[-1])

@@ -6,6 +6,7 @@ without a storage counts only if its logs prove that it writes to "local".
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -13,7 +14,13 @@ from ...models import Machine, Storage
 from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import DEFAULT_STORAGE
-from ..storage.storages import StorageEndpoint, fetch_merged_storages, list_node_storages
+from ..storage.storages import (
+    StorageEndpoint,
+    fetch_falsely_shared_names,
+    fetch_merged_storages,
+    fetch_node_storages,
+    list_node_storages,
+)
 from ..tasks.backup_targets import DEFAULT_TARGET
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult
@@ -61,7 +68,7 @@ def fetch_backup_storages(
     )
     if not guests:
         return []
-    storages = fetch_merged_storages(reader, nodes, endpoint)
+    storages = _fetch_storages(reader, nodes, endpoint)
     _add_archives(guests, logs, shared={storage.storage for storage in storages if storage.shared})
     guests_by_location = group_by(guests, lambda key: (guests[key].machine.node, key[1]))
     backup_storages = []
@@ -71,6 +78,18 @@ def fetch_backup_storages(
         if any(guests[key].archives for key in keys):
             backup_storages.append(BackupStorage(storage, [guests[key] for key in keys]))
     return backup_storages
+
+
+def _fetch_storages(
+    reader: ClusterReader, nodes: list[str], endpoint: StorageEndpoint
+) -> list[Storage]:
+    """Treat a directory that is wrongly marked as shared as each node's own."""
+    local_names = fetch_falsely_shared_names(reader)
+    merged = fetch_merged_storages(reader, nodes, endpoint)
+    copies = fetch_node_storages(reader, nodes, endpoint) if local_names else []
+    return [storage for storage in merged if storage.storage not in local_names] + [
+        replace(copy, shared=False) for copy in copies if copy.storage in local_names
+    ]
 
 
 def _index_guests(

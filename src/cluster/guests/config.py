@@ -74,6 +74,11 @@ MAIN_VALUE_KEYS = ("", "file", "volume", "host", "path", "dirid", "mapping")
 LXC_MOUNT_OPTION = "lxc.mount.entry"
 INTERFACE_OPTION = re.compile(r"(net|ipconfig)(\d+)")
 MAC_ADDRESS = re.compile(r"([0-9a-f]{2}:){5}[0-9a-f]{2}", re.IGNORECASE)  # as Proxmox stores it
+# Proxmox goes by the name, with or without media=cdrom (`drive_is_cloudinit` in Drive.pm).
+CLOUD_INIT_VOLUME = re.compile(r"[:/](vm-\d+-)?cloudinit(\.(raw|qcow2?|qed|vmdk|cloop))?$")
+# A pending mount point such as local:8 does not exist yet. If Proxmox cannot create it, the change
+# stays pending, and the container starts without it.
+EXISTING_VOLUME = re.compile(r"[A-Za-z][\w.-]*:(?![\d.]+$).+")
 QEMU_CPU_OPTIONS = ("-cpu", "--cpu")
 MAX_VALUE_CHARS = 80
 SIZE_UNITS = ("", "K", "M", "G", "T")
@@ -490,9 +495,10 @@ def _parse_properties(value: object) -> Properties:
 
 
 def _parse_volume_kind(resource: _Resource) -> VolumeKind:
-    if resource.properties.get("media") != "cdrom":
-        return VOLUME_KINDS[resource.prefix]
-    return VolumeKind.ISO if ":iso/" in resource.name else VolumeKind.CLOUD_INIT
+    if resource.prefix in DRIVE_BUSES and CLOUD_INIT_VOLUME.search(resource.name):
+        return VolumeKind.CLOUD_INIT
+    is_cd = resource.properties.get("media") == "cdrom"
+    return VolumeKind.ISO if is_cd else VOLUME_KINDS[resource.prefix]
 
 
 def _parse_volume_size(properties: Properties) -> int | None:
@@ -522,6 +528,12 @@ def parse_config_of_next_start(pending_rows: list[Row]) -> GuestConfig:
     """Return the configuration that a start uses, once it has applied the pending changes."""
     kept = (row for row in pending_rows if not row.get("delete"))
     return parse_config({row["key"]: row.get("pending", row.get("value")) for row in kept})
+
+
+def list_pending_disks(pending_rows: list[Row]) -> list[Volume]:
+    """Return the disks that are allocated already, but will be attached only at the next start."""
+    disks = parse_config_of_next_start([row for row in pending_rows if "pending" in row]).disks
+    return [disk for disk in disks if EXISTING_VOLUME.fullmatch(disk.name)]
 
 
 def list_disks_of_next_start(config: GuestConfig, pending_rows: list[Row]) -> list[Device]:

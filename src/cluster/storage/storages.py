@@ -1,5 +1,6 @@
 """Storages: their state on each node, and the pools that they are in."""
 
+import math
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
@@ -12,6 +13,7 @@ from ...transport.pvestatd import lacks_storage_report
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import (
     CLUSTER_STORAGE,
+    DIRECTORY_TYPES,
     GUEST_CONTENT_TYPES,
     STORAGE_CONFIGS,
     has_content,
@@ -38,6 +40,7 @@ GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=im
 # A file system refuses writes slightly before its usage reaches its size: ext4 keeps 16 MiB.
 EXHAUSTED_RATIO = 0.99
 EXHAUSTED_FREE_BYTES = 32 << 20
+SAME_SIZE_RATIO = 0.01  # the size of a share on ZFS changes between the nodes' reports
 
 
 def fetch_node_storages(
@@ -98,7 +101,7 @@ def fetch_live_storage(reader: ClusterReader, storage: Storage, node: str) -> St
         return storage
     rows = reader.peek(choose_endpoint(storage), node) or []
     live = (parse_storage(node, row) for row in rows if row["storage"] == storage.storage)
-    return next(live, storage)
+    return replace(next(live, storage), shared=storage.shared)
 
 
 def list_node_storages(storages: Iterable[Storage]) -> list[tuple[str, str]]:
@@ -132,6 +135,21 @@ def fetch_disabled_storage_names(reader: ClusterReader) -> set[str]:
 def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
     """Return the names of the shared storages."""
     return {row["storage"] for row in reader.fetch_list(RESOURCES) if parse_bool(row.get("shared"))}
+
+
+def fetch_falsely_shared_names(reader: ClusterReader) -> set[str]:
+    """Return the directories that are marked as shared, although their nodes' sizes differ."""
+    directories = (
+        storage
+        for storage in fetch_node_storages(reader, [])
+        if storage.shared and storage.total and storage.type in DIRECTORY_TYPES
+    )
+    names = set()
+    for name, copies in group_by(directories, lambda storage: storage.storage).items():
+        sizes = [copy.total or 0 for copy in copies]
+        if not math.isclose(min(sizes), max(sizes), rel_tol=SAME_SIZE_RATIO):
+            names.add(name)
+    return names
 
 
 def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[tuple[str, str]]:

@@ -8,7 +8,7 @@ from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import STORAGE_CONFIGS, is_configured_for
+from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
 from ...transport.values import Number, parse_number, parse_rows
 from .storages import fetch_node_storages, list_node_storages
 
@@ -77,9 +77,22 @@ def fetch_storages_on_thin_pool(reader: ClusterReader, pool: ThinPool) -> list[t
     return [
         (pool.node, config["storage"])
         for config in reader.fetch_list(STORAGE_CONFIGS)
-        if f"{config.get('vgname')}/{config.get('thinpool')}" == pool.name
-        if is_configured_for(config, pool.node)
+        if _parse_pool_name(config) == pool.name and is_configured_for(config, pool.node)
     ]
+
+
+def fetch_storages_on_same_thin_pool(
+    reader: ClusterReader, storage: Storage, others: list[Storage]
+) -> list[Storage]:
+    """Return those of a node's `others` on a storage's pool. Each shows the whole pool's size."""
+    candidates = [s for s in others if (s.type, s.total) == (storage.type, storage.total)]
+    configs = reader.fetch_list(STORAGE_CONFIGS) if candidates else []
+    pools = {config["storage"]: _parse_pool_name(config) for config in configs}
+    return [s for s in candidates if pools.get(s.storage) == pools.get(storage.storage)]
+
+
+def _parse_pool_name(config: StorageConfig) -> str:
+    return f"{config.get('vgname')}/{config.get('thinpool')}"
 
 
 def fetch_untraced_thin_storages(reader: ClusterReader, node: str) -> list[tuple[str, str]]:

@@ -164,3 +164,16 @@ def test_each_readable_configuration_is_requested_only_once(
     assert by_vm_id == fetch_configs(ClusterReader(api), machines)
     sent = [path.rpartition("/")[2] for _, path in cluster.sent if "/799/" not in path]
     assert sorted(sent) == ["config", "config?current=1"]
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "kind"),
+    [
+        ("ide2", "local-lvm:vm-100-cloudinit,size=4M", VolumeKind.CLOUD_INIT),
+        ("ide2", "local:100/vm-100-cloudinit.qcow2,media=cdrom", VolumeKind.CLOUD_INIT),
+        ("ide2", "local:iso/cloudinit.iso,media=cdrom", VolumeKind.ISO),
+        ("scsi1", "local:100/vm-100-cloudinit-data.raw,size=4G", VolumeKind.DISK),
+    ],
+)
+def test_a_cloud_init_drive_is_recognised_by_its_name(option, value, kind):
+    assert [volume.kind for volume in parse_config({option: value}).volumes] == [kind]

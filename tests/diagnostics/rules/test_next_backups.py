@@ -312,3 +312,12 @@ def test_a_lookup_sends_no_further_request_if_its_own_archive_fits(run):
 
 def test_list_storage_has_no_such_finding(run):
     assert not list_findings(run(*NIGHTLY, *TOO_FULL, tool="list_storage")[0])
+
+
+def test_a_directory_that_is_only_marked_as_shared_counts_for_each_node(run):
+    other = {"type": "storage", "storage": "usb", "node": "pve2", "plugintype": "dir", "shared": 1}
+    other |= {"status": "available", "maxdisk": 2000 * GIB, "disk": GIB}
+    paths = ("/cluster/resources", "/cluster/resources?type=storage")
+    copies = [set_row(path, "id", "storage/pve2/usb", **other) for path in paths]
+    answer, _ = run(*NIGHTLY, *TOO_FULL, set_storage("usb", shared=1), *copies)
+    assert list_findings(answer) == [WARNING]
