@@ -1,9 +1,10 @@
-"""Test that no guest agent is asked while replication may be freezing its VM."""
+"""Test that no guest agent is asked while replication or a clone may be freezing its VM."""
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.overrides import set_response
+from tests.support.events import add_task_at
+from tests.support.overrides import ETHERNET, build_file_system, set_guest_agent_data, set_response
 from tests.support.replay import load_recording, record_requests
 from tests.support.scenarios import NOW, healthy_recording, power_scenario
 from tests.support.transcripts import run_scenario
@@ -79,3 +80,27 @@ def test_the_status_is_read_anew(monkeypatch):
     cluster.change_to(healthy_recording(job, *STATES["running"][0]))
     assert not client.get_all_machines(name="100")[0].addresses
     assert len(cluster.requests_to(STATUS)) == 2
+
+
+@pytest.mark.parametrize("name", ["100", "10.0.0.12"])
+@pytest.mark.parametrize(
+    ("source", "status", "is_asked"), [(100, None, False), (100, "OK", True), (101, None, True)]
+)
+def test_the_source_of_a_running_clone_is_not_asked(
+    ask, monkeypatch, name, source, status, is_asked
+):
+    urls = record_requests(monkeypatch)
+    agent = set_guest_agent_data(100, [ETHERNET], [build_file_system("/", 95)])
+    clone = add_task_at(0, "qmclone", source, status=status)
+    answer = ask(agent, clone, tool="list_machines", name=name)
+    assert has_asked_agent(urls) is is_asked
+    assert ("is 95% full" in answer.text) is is_asked
+
+
+def test_a_start_does_not_ask_the_source_of_a_running_clone(monkeypatch):
+    urls = record_requests(monkeypatch)
+    recorded = load_recording("vm-start")
+    clone = {"upid": "UPID:pve1:1", "node": "pve1", "type": "qmclone", "id": "100"}
+    set_response("/nodes/pve1/tasks?source=all&vmid=100", [clone])(recorded)
+    assert run_scenario(power_scenario("", recorded), monkeypatch)[0].data["finished"]
+    assert not has_asked_agent(urls)

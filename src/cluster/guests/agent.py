@@ -13,6 +13,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
+from ..tasks.task import Task
 from .config import fetch_machines_with_configs, parse_ip, parse_mac
 from .quiescing import fetch_quiescing_risks
 
@@ -39,13 +40,15 @@ def fetch_addresses(
     machines: Iterable[Machine],
     timeout: float = ADDRESS_TIMEOUT,
     throttle: bool = False,
+    tasks: list[Task] | None = None,
 ) -> AddressResponses:
     """Fetch IP addresses from each VM's guest agent and from each container's node.
 
-    A VM that may be quiesced is not asked, and gets an error that says so.
+    A VM that may be quiesced is not asked, and gets an error that says so. A caller that has the
+    machines' latest `tasks` saves a request.
     """
     guests = sorted(machines, key=lambda machine: machine.type)  # containers respond at once
-    skipped = fetch_quiescing_risks(reader, guests)
+    skipped = fetch_quiescing_risks(reader, guests, tasks)
     endpoints = {
         machine.vm_id: build_addresses_endpoint(machine, timeout, throttle)
         for machine in guests

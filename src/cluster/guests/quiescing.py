@@ -4,8 +4,8 @@ To quiesce a VM, Proxmox blocks the writes to its file systems with `fs-freeze`.
 `fs-thaw` use the agent's only channel, and fail if they receive the late response to another one
 (QMPClient.pm). The writes could then stay blocked. A "frozen" VM is one whose kernel has stopped.
 
-A backup or a snapshot locks the VM, but replication does not. Quiescing is still missed if it is
-that of a live clone, or if a backup, a snapshot or "Schedule now" begins after the check.
+A backup or a snapshot locks the VM, but replication and a clone do not. Quiescing is still missed
+if it begins after the check, or if it is that of a clone whose task cannot be read.
 """
 
 from collections.abc import Collection
@@ -16,6 +16,8 @@ from ...transport.errors import is_unsupported
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
+from ..tasks.task import Task
+from ..tasks.task_lists import CLUSTER_TASKS
 from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob, is_disabled
 
 QUIESCING_LOCKS = ("backup", "snapshot")
@@ -24,6 +26,7 @@ SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can
 LIVE_REPLICATION_STATUS = replace(REPLICATION_STATUS, cache_ttl=0, parse=parse_rows)
 NOT_REQUESTED = "so its addresses and disk usage are not requested"
 SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT_REQUESTED} now"
+CLONE_IS_RUNNING = f"a clone can freeze the guest, {NOT_REQUESTED} while that task is running"
 SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
 
 
@@ -32,13 +35,21 @@ class MayBeQuiescedError(ProxmoxError):
 
 
 def fetch_quiescing_risks(
-    reader: ClusterReader, machines: Collection[Machine]
+    reader: ClusterReader, machines: Collection[Machine], tasks: list[Task] | None = None
 ) -> dict[int, MayBeQuiescedError]:
-    """Return the reason for each VM whose agent must not be asked now, by vm_id."""
+    """Return the reason for each VM whose agent must not be asked now, by vm_id.
+
+    Without the machines' latest `tasks`, those of the cluster are read.
+    """
     vms = [machine for machine in machines if machine.type == "qemu"]
     reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in QUIESCING_LOCKS])
+    if tasks is None:
+        tasks = reader.fetch_list(CLUSTER_TASKS) if vms else []
+    source_ids = {task.vm_id for task in tasks if task.type == "qmclone" and task.is_running}
     for vm in vms:
-        if vm.lock in QUIESCING_LOCKS:
+        if vm.vm_id in source_ids:
+            reasons[vm.vm_id] = CLONE_IS_RUNNING
+        elif vm.lock in QUIESCING_LOCKS:
             reasons[vm.vm_id] = (
                 f"a {vm.lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
             )
