@@ -102,7 +102,7 @@ def _add_failed_start(details: Details, history: TaskHistory, stop: Stop) -> Non
     if not start:
         return
     error = fetch_failure_reason(reader, start.path, start.status)
-    error_time = reader.fetch_time_formatter().format_with_age(start.end_time)
+    error_time = reader.fetch_time_formatter().format_range(start.end_bounds)
     details.update(machine, start_error=error, start_error_time=error_time)
     if not _probe_reported_by_rule(history, machine, start):
         explanation = explain_start_error(reader, machine, start.node, error)
@@ -173,7 +173,7 @@ def fetch_backup_details(selection: Selection) -> Details:
             note = f"No backup of {{}} is on record{limit if known_since else ''}."
             names_by_note[note].append(machine.short)
         if latest.error and not latest.is_good:
-            error_time = times.format_with_age(latest.end_time)
+            error_time = times.format_range(latest.end_bounds)
             details.update(machine, backup_error=latest.error, backup_error_time=error_time)
     details.notes += [note.format(join_truncated(names)) for note, names in names_by_note.items()]
     return details

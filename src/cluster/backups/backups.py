@@ -172,6 +172,13 @@ def command_includes_machine(log: BackupLog, machine: Machine) -> bool:
     return job_includes_machine(_parse_command(log.command), machine)
 
 
+def command_names_machine(log: BackupLog, machine: Machine) -> bool:
+    """Whether a log's command lists a machine, or selects it on the node that it is on now."""
+    selection = _parse_command(log.command)
+    is_on_node = machine.node == log.task.node
+    return job_includes_machine(selection, machine) and (is_on_node or bool(selection["vmid"]))
+
+
 def parse_selection(log: BackupLog) -> tuple[object, ...]:
     """Return a key that is equal for the logs whose commands select the same machines."""
     logged = _parse_command(log.command)

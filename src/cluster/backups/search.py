@@ -120,8 +120,9 @@ def fetch_logs_of_last_results(
 
 
 def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, Target]]:
+    """An unnamed default may be a storage that other logs name, so any backup ends its search."""
     return {
-        (vm_id, log.target)
+        (vm_id, ANY_TARGET if log.target == DEFAULT_TARGET else log.target)
         for log in logs.values()
         for vm_id, result in log.results.items()
         if vm_id in vm_ids and not result.is_good

@@ -32,7 +32,7 @@ from ..history.stops import (
     list_failures_before,
     probe_hibernated,
 )
-from ..tasks.task import Task
+from ..tasks.task import KILLED_STATUS, Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from .config import fetch_onboot_ids
@@ -45,7 +45,7 @@ SENT_SHUTDOWN_STATUSES = (
     *SHUTDOWN_TIMEOUT_STATUSES,
     POWERDOWN_FAILURE_STATUS,
     "received interrupt",  # somebody stopped the task
-    "unexpected status",  # the same for a container
+    KILLED_STATUS,  # the same for a container
 )
 RESTART_TYPES = ("qmreboot", "vzreboot", "qmreset")
 NEW_MACHINE_PERIOD = HOUR  # until then, Proxmox VE 8 may have no row in the day's RRD data

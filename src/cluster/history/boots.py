@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, MINUTE
 from ...transport.reader import ClusterReader
-from ..tasks.task import Task
+from ..tasks.task import KILLED_STATUS, Task
 from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, once_per_call
 from ..tasks.task_types import Operation
 from .stretches import build_stretches_endpoint
@@ -124,7 +124,9 @@ def _fetch_shutdown(reader: ClusterReader, tasks: Iterable[Task], until: float) 
             last_activity = max(last_activity, task.end_time or task.start_time)
         elif shutdown:
             is_late = task.start_time > last_activity + MAX_SHUTDOWN_DELAY
-            is_resumed = is_late or task.operation is Operation.START
+            # A node that is shutting down can refuse a start. One that it cut off was under way.
+            was_refused = task.failed and task.status != KILLED_STATUS
+            is_resumed = is_late or (task.operation is Operation.START and not was_refused)
             has_ended = task.start_time > (shutdown.end_time or math.inf)
             if task.type == "startall" or (has_ended and is_resumed):
                 shutdown = None

@@ -8,7 +8,7 @@ from ...text.sanitize import CAUSE_PHRASE, sanitize, shorten
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
 from .log_details import has_private_option
-from .task import MAX_LINE_CHARS, MAX_STATUS_CHARS, is_success, parse_log_lines
+from .task import KILLED_STATUS, MAX_LINE_CHARS, MAX_STATUS_CHARS, is_success, parse_log_lines
 
 MAX_LOGS = 10  # for one kind of failure; hundreds of jobs can fail for the same reason
 # Messages that report a failure without its cause. The cause is earlier in the log.
@@ -136,7 +136,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
         return _join_lines(errors[:MAX_QUOTED_LINES])
     if "apt-get update" in status and (errors := _parse_apt_errors(log)):
         return _join_lines(errors[:MAX_QUOTED_LINES])
-    if status == "unexpected status":
+    if status == KILLED_STATUS:
         status += ": its process was killed"
     programs = [*PROGRAM_NAME.findall(status), *HELPER_PROGRAMS]
     cause = _parse_root_cause(log, programs)

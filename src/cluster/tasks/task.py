@@ -14,6 +14,7 @@ MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with ad
 MAX_LINE_CHARS = 32_000  # limits the time that the patterns take
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
+KILLED_STATUS = "unexpected status"  # its process died without logging an exit status
 ALREADY_RUNNING = "already running"
 GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
 QEMU_OPTIONS = re.compile(r" -id \d+ -name .*")
@@ -75,6 +76,11 @@ class Task(NamedTuple):
     @property
     def failed(self) -> bool:
         return self.status is not None and not is_success(self.status)
+
+    @property
+    def end_bounds(self) -> tuple[int, int]:
+        """A task that dies, as with its node, gets its `end_time` only when Proxmox notices."""
+        return self.start_time if self.status == KILLED_STATUS else self.end_time, self.end_time
 
     @property
     def found_machine_running(self) -> bool:

@@ -19,7 +19,7 @@ from .backup_targets import (
     parse_directory,
 )
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
-from .task import MAX_STATUS_CHARS, Task, parse_log_lines
+from .task import KILLED_STATUS, MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_ERROR = re.compile(r"(?:activate storage|storage information for) '?([^' ]+)")
 STORAGE_OPTION = re.compile(r" --storage '?([^' ]+)")
@@ -109,6 +109,11 @@ class BackupResult(NamedTuple):
     size: int | None = None  # of the archive, in bytes
     had_retention: bool = False  # even if that removed nothing
     is_protected: bool = False  # from pruning
+    earliest_end: int = 0  # set if the whole task has failed
+
+    @property
+    def end_bounds(self) -> tuple[int, int]:
+        return self.earliest_end or self.end_time, self.end_time
 
     @property
     def archive_time(self) -> int:
@@ -138,6 +143,7 @@ class BackupLog(NamedTuple):
     failed_notification_targets: tuple[str, ...] = ()
     is_stopping_guest: bool = False  # the log ends with the attempt to shut `current_id` down
     has_begun_archive: bool = False  # so the log shows whether that is on "local"
+    earliest_end: int = 0  # of a task that has failed; see `Task.end_bounds`
 
     @property
     def target(self) -> Target:
@@ -181,21 +187,24 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     task = _end_stale_task(task, lines, results)
     # The options follow the IDs, which can be thousands, so this line must not be cut.
     command = _find_first(COMMAND_LINE, (str(row.get("t")) for row in parse_rows(data)))
-    targets = _parse_targets(command, lines, has_results=bool(results))
+    has_finished_sections = bool(results)
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
+    # A scheduled task that gives up also has the status of a killed one, but logs its reason.
+    earliest_end = task.start_time if KILLED_STATUS in error else task.end_time
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
         vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
     if vm_id and error:
         result = _parse_result(section, task.end_time, status or str(task.status))
-        results[vm_id] = result._replace(start_time=start_time)
-    return BackupLog(
+        results[vm_id] = result._replace(start_time=start_time, earliest_end=earliest_end)
+    log = BackupLog(
         task,
-        targets,
+        (),
         results,
         error="" if task.status == "job errors" else error,
         stopped_ids=_parse_stopped_ids(lines),
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
+        earliest_end=earliest_end,
         command=command,
         current_id=vm_id,
         has_waited=LOCK_ACQUIRED_LINE in lines,
@@ -206,17 +215,23 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         has_begun_archive=any(map(ARCHIVE_LINE.match, lines))
         or any(result.is_good or result.full_target_error for result in results.values()),
     )
+    return log._replace(targets=_parse_targets(log, lines, has_finished_sections))
 
 
-def _parse_targets(command: str, lines: list[str], has_results: bool) -> tuple[Target, ...]:
+def _parse_targets(log: BackupLog, lines: list[str], has_results: bool) -> tuple[Target, ...]:
+    command = log.command
     # vzdump activates its target before it logs the command. Later errors name a guest's storage.
     if storage := _find_first(STORAGE_OPTION, [command]) if command else parse_storage_name(lines):
         return (Target(TargetKind.STORAGE, storage),)
-    if dumpdir := _find_first(DUMPDIR_OPTION, [command]):
-        return (parse_directory(dumpdir.strip("'")),)
+    if dumpdir := _find_first(DUMPDIR_OPTION, [command]).strip("'"):
+        # Only the scheduler's working directory is known.
+        return (parse_directory(dumpdir),) if log.is_scheduled or dumpdir.startswith("/") else ()
     if not has_results or STDOUT_LINE in lines:
         return ()
-    return LOCAL_AS_DEFAULT if DEFAULT_DUMP_DIRECTORY in "\n".join(lines) else (DEFAULT_TARGET,)
+    if DEFAULT_DUMP_DIRECTORY in "\n".join(lines):
+        return LOCAL_AS_DEFAULT
+    # Until its archive, a manual backup may be one to stdout, or to a default that is "local".
+    return (DEFAULT_TARGET,) if log.is_scheduled or log.has_begun_archive else ()
 
 
 def _parse_finished_sections(

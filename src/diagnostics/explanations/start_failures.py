@@ -100,7 +100,8 @@ def explain_start_failures(
     reader: ClusterReader, machines: list[Machine], failures: list[StartFailure]
 ) -> str:
     """Explain when and why the last start of each machine failed. All had the same reason."""
-    when = reader.fetch_time_formatter().format_when(*(f.task.end_time for f in failures))
+    end_times = (time for failure in failures for time in failure.task.end_bounds)
+    when = reader.fetch_time_formatter().format_when(*end_times)
     task, reason = failures[-1]
     subject = inflect(machines, "The last start", "The last start of each")
     where = "" if task.node == machines[-1].node else f" on {task.node}"

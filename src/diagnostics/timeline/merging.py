@@ -14,7 +14,7 @@ from ...cluster.history.lifetimes import START_TYPES, STOP_TYPES
 from ...cluster.tasks.failure_reasons import normalize_error
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Importance, Operation
 from ...text.formatting import group_by
-from ...text.times import MINUTE
+from ...text.times import DAY, MINUTE
 from .entry import Entry, InferredEvent
 from .subtasks import CREATION_TASK_TYPES, HA_REQUEST_TYPES
 
@@ -22,7 +22,7 @@ EntryGroup = list[Entry]  # the entries of one line, oldest first
 
 MAX_BURST_INTERVAL = 2 * MINUTE  # between consecutive entries of a burst
 MIN_SERIES_LENGTH = 3
-SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series
+SERIES_INTERVAL_TOLERANCE = 0.1  # as a fraction of the interval of a series, or at most of a day
 MAX_UNMERGED_REPETITIONS = 100  # an action with more entries always takes one line
 MAX_IMPORTANT_LINE_SHARE = 2 / 3  # disruptions and losses are merged above this share
 MAX_LIMIT_OVERFLOW_RATIO = 4 / 3  # disruptions and losses may exceed the limit by this factor
@@ -273,7 +273,7 @@ def _find_regular_series(entries: EntryGroup) -> Iterator[EntryGroup]:
 def _matches_series_interval(interval: int, elapsed: int) -> bool:
     return (
         interval > MAX_BURST_INTERVAL
-        and abs(elapsed - interval) <= interval * SERIES_INTERVAL_TOLERANCE
+        and abs(elapsed - interval) <= min(interval, DAY) * SERIES_INTERVAL_TOLERANCE
     )
 
 

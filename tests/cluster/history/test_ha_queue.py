@@ -19,6 +19,7 @@ BOB = "bob@pve"
 MINUTE = 60
 AT_NOW = NOW - START
 TIMEOUT = "VM quit/powerdown failed - got timeout"
+STOPPED_ROW = {"maxcpu": 1}
 FIRST_START = add_task_at(-3 * DAY, "qmstart", 100)
 
 
@@ -122,9 +123,9 @@ def reboot(minutes_ago):
     return add_task_at(AT_NOW - minutes_ago * MINUTE - 9, "qmreboot", 100, seconds=9)
 
 
-def crash(minutes_ago):
+def crash(minutes_ago, row_in_gap=STOPPED_ROW):
     """The rows of the day and of the hour are one minute long."""
-    day = add_rrd_gap("pve1/qemu/100", AT_NOW - minutes_ago * MINUTE, AT_NOW, {"maxcpu": 1})
+    day = add_rrd_gap("pve1/qemu/100", AT_NOW - minutes_ago * MINUTE, AT_NOW, row_in_gap)
 
     def override(recorded):
         day(recorded)
@@ -150,6 +151,7 @@ def test_a_guest_that_ha_leaves_off_is_a_problem(ask, stop, arguments):
 QUIET = {
     "just rebooted": [reboot(4)],
     "just crashed": [crash(3)],
+    "its node has no metrics": [crash(20, row_in_gap={})],
     "a running task": [reboot(13), add_ha_task(AT_NOW - 9, "qmstart", status=None)],
     "just started": [reboot(13), add_ha_task(AT_NOW - 9, "qmstart")],
     "its node is shutting down": [reboot(13), add_task_at(AT_NOW - 60, "stopall", user=ROOT)],

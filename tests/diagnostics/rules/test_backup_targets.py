@@ -7,11 +7,13 @@ import pytest
 from tests.support.backup_nights import (
     LAST_NIGHT,
     PREVIOUS_NIGHT,
+    PVE1_MACHINES,
     add_failed_backup,
     backup_log_path,
     call_this_morning,
 )
 from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.replay import record_requests
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 
 ON_LOCAL = "INFO: creating vzdump archive '/var/lib/vz/dump/vzdump-qemu-100.vma.zst'"
@@ -67,7 +69,8 @@ def test_the_path_of_an_archive_proves_local(call):
 )
 def test_a_missed_run_is_still_reported(call, job, line, target):
     (warning,) = list_warnings(call(job, add_plain_backup(LAST_NIGHT - 3 * DAY, line)))
-    assert f"has had no backup on {target} since" in warning
+    noun = "backup" if line == ON_LOCAL else "known backup"  # other logs may name that storage
+    assert f"has had no {noun} on {target} since" in warning
 
 
 @pytest.mark.parametrize(("line", "count"), [(ON_LOCAL, 0), (ON_SERVER, 1)])
@@ -189,3 +192,99 @@ def test_the_rtime_of_an_upgraded_host_hides_no_failed_backup(call):
     state = add_backup_job(LAST_NIGHT, vmid="100"), add_backup_task(LAST_NIGHT, 100, _100="timeout")
     rtime = set_resource("qemu/100", rtime=(LAST_NIGHT + HOUR) * 1000)
     assert list_warnings(call(*state, rtime)) == list_warnings(call(*state)) != []
+
+
+def stop_job(command):
+    log = f"INFO: starting new backup job: vzdump {command} --storage nas --quiet 1"
+    return add_failed_backup(
+        LAST_NIGHT, "received interrupt", log, "TASK ERROR: received interrupt"
+    )
+
+
+def run_now(*vm_ids, command="", storage="nas"):
+    options = f"{command or ' '.join(map(str, vm_ids))} --storage {storage}"
+    return add_backup_task(LAST_NIGHT + HOUR + vm_ids[0], *vm_ids, options=options, by="user")
+
+
+@pytest.mark.parametrize(
+    ("state", "count"),
+    [
+        ([stop_job("100 101"), run_now(100, 101, 102)], 0),
+        ([stop_job("100 101"), run_now(100, 102), run_now(101, 102)], 0),
+        ([stop_job("--all 1 --exclude 202"), run_now(*PVE1_MACHINES, command="--all 1")], 0),
+        ([stop_job("100 101"), run_now(100, 102)], 1),
+        ([stop_job("100 300"), run_now(100, 102)], 1),
+        ([stop_job("100 101"), run_now(100, 101, 102, storage="usb")], 1),
+    ],
+    ids=["one more", "two tasks", "all", "one is missing", "one has moved", "another storage"],
+)
+def test_a_stopped_job_is_over_once_later_tasks_have_reached_its_guests(call, state, count):
+    assert sum("received interrupt" in line for line in list_warnings(call(*state))) == count
+
+
+LOCKED = "VM is locked (snapshot)"
+
+
+def back_up_nightly(storage):
+    options = f"100 --storage {storage}"
+    nights = (add_backup_task(LAST_NIGHT - n * DAY, 100, options=options) for n in range(20))
+    return add_backup_job(LAST_NIGHT, vmid="100", storage=storage), *nights
+
+
+def test_a_manual_backup_that_never_began_has_an_unknown_target(call, monkeypatch):
+    urls = record_requests(monkeypatch)
+    refused = add_backup_task(
+        LAST_NIGHT + HOUR, 100, options="100", by="user", id="100", _100=LOCKED
+    )
+    (warning,) = list_warnings(call(*back_up_nightly("local"), refused))
+    assert warning.startswith("WARNING: Backup of VM 100 (db) failed")
+    assert "Last known good backup: Thu 20:01" in warning
+    assert sum("/log" in url for url in urls) <= 3
+
+
+def test_no_good_backup_is_denied_on_a_default_that_other_logs_may_name(call, monkeypatch):
+    urls = record_requests(monkeypatch)
+    failure = add_plain_backup(LAST_NIGHT + HOUR, ON_SERVER, by="user", id="100", _100="timeout")
+    (warning,) = list_warnings(call(*back_up_nightly("pbs"), failure))
+    assert "to the node's default storage failed" in warning
+    assert "No good backup" not in warning
+    assert sum("/log" in url for url in urls) <= 3
+
+
+@pytest.mark.parametrize(("storage", "noun"), [("pbs", "known backup"), ("local", "backup")])
+def test_a_missed_run_allows_for_a_later_backup_to_the_unnamed_default(call, storage, noun):
+    (warning,) = list_warnings(
+        call(
+            add_backup_job(LAST_NIGHT, vmid="100", storage=storage),
+            add_backup_task(LAST_NIGHT - 3 * DAY, 100, options=f"100 --storage {storage}"),
+            add_plain_backup(LAST_NIGHT + HOUR, ON_SERVER, by="user", id="100"),
+        )
+    )
+    assert f'has had no {noun} on storage "{storage}"' in warning
+
+
+@pytest.mark.parametrize(
+    ("by", "dumpdir", "target"),
+    [
+        ("user", ".", ""),
+        ("user", "/mnt/a", ' to directory "/mnt/a"'),
+        ("scheduler", "a", ' to directory "/a"'),
+    ],
+)
+def test_only_a_jobs_relative_directory_is_known(call, by, dumpdir, target):
+    failure = add_backup_task(
+        LAST_NIGHT, 100, options=f"100 --dumpdir {dumpdir}", by=by, _100=LOCKED
+    )
+    (warning,) = list_warnings(call(failure))
+    assert warning.startswith(f"WARNING: Backup of VM 100 (db){target} failed")
+
+
+@pytest.mark.parametrize("jobs", [[], [add_backup_job(LAST_NIGHT, vmid="100,101")]])
+@pytest.mark.parametrize("lines", [[], ["INFO: Starting Backup of VM 100 (qemu)"]])
+def test_a_backup_that_died_with_its_host_failed_at_some_time_before_the_boot(call, jobs, lines):
+    command = "INFO: starting new backup job: vzdump 100 101 --storage nas --quiet 1"
+    ending = {"endtime": LAST_NIGHT + 4 * HOUR}
+    killed = add_failed_backup(LAST_NIGHT, "unexpected status", command, *lines, **ending)
+    warnings = list_warnings(call(*jobs, killed))
+    assert warnings
+    assert all("between Thu 20:00 and today 00:00" in warning for warning in warnings)

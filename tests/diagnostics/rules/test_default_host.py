@@ -509,3 +509,21 @@ def test_a_full_pool_does_not_concern_a_directory_with_more_room(list_problems, 
         name="100",
     )
     assert ('may concern storage "usb"' in " ".join(problems)) is may_concern
+
+
+def remove_containers(recorded):
+    for path in ("/cluster/resources", "/nodes/pve/lxc"):
+        response = recorded["before"][path]
+        response["data"] = [row for row in response["data"] if row.get("type") != "lxc"]
+
+
+def move_containers(recorded):
+    for path in ("200/config?current=1", "201/config"):
+        set_response(f"/nodes/pve/lxc/{path}", {"rootfs": "local:a"})(recorded)
+
+
+@pytest.mark.parametrize("call", HOST_CALLS, ids=str)
+@pytest.mark.parametrize("changes", [[], [remove_containers], [move_containers]])
+def test_only_a_failed_pools_containers_need_a_reboot(list_problems, call, changes):
+    (problem,) = list_problems("thin-metadata-full", *changes, **call)
+    assert ("Containers can stay read-only, so reboot them" in problem) is (not changes)

@@ -44,7 +44,10 @@ def test_a_task_that_was_stopped_after_weeks_has_an_old_archive_and_a_new_failur
     answer = replay_state(*call)
     archive, failure = list_warnings(answer)
     assert "(21 days ago), but a later step failed at 08:01" in archive
-    assert 'CT 201 (nextcloud) to storage "usb" failed at 08:01' in failure
+    assert (
+        'CT 201 (nextcloud) to storage "usb" failed between 2027-01-05 02:00 and today 08:01'
+        in failure
+    )
     assert "backed up" not in " ".join(answer.data["good_news"])
     lookup = replay_state(*call, tool="list_machines", name="200")
     assert lookup.data["machines"][0]["last_backup_time"] == "2027-01-05 02:00 (21 days ago)"

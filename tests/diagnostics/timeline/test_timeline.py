@@ -518,3 +518,19 @@ def test_a_count_does_not_omit_the_start_of_another_machine_with_the_same_id(ask
     )
     events = ask(*tasks, since="1d").data["done"]
     assert "09:00 to 15:00 alice@pve started VM 102 (broken), VM 900." in events  # not "3 times"
+
+
+@pytest.mark.parametrize(
+    ("gaps", "phrase"),
+    [
+        ((22 * DAY, 21 * DAY), ""),
+        ((DAY, DAY + HOUR), "3 times, "),
+        ((7 * DAY, 7 * DAY + HOUR), "3 times, "),
+    ],
+    ids=["no schedule", "daily", "weekly"],
+)
+def test_a_schedule_varies_by_a_tenth_of_a_day_at_most(ask, gaps, phrase):
+    resets = [add_task_at(-age, "qmreset", 100) for age in (sum(gaps), gaps[1], 0)]
+    text = ask(*resets, tool="list_machines", name="100").text
+    assert text.count("hard-reset VM 100") == (1 if phrase else 3)
+    assert phrase in text

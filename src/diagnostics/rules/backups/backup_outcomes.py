@@ -13,6 +13,7 @@ from ....cluster.backups.backups import (
     BackupJob,
     DueBackups,
     command_includes_machine,
+    command_names_machine,
     fetch_enabled_jobs,
     find_last_good_backup,
     get_backup_results,
@@ -23,7 +24,13 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ....cluster.backups.search import find_start_of_backup_record
 from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
-from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
+from ....cluster.tasks.backup_targets import (
+    DEFAULT_TARGET,
+    LOCAL_TARGET,
+    UNKNOWN_TARGET,
+    Target,
+    TargetKind,
+)
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
@@ -59,6 +66,19 @@ def format_common_target(outcomes: list[BackupOutcome]) -> str:
     return format_target(names.pop() if len(names) == 1 else outcomes[0].target)
 
 
+def may_have_later_backup(outcome: BackupOutcome, logs: list[BackupLog]) -> bool:
+    """Whether a good backup may have reached the same storage under another name.
+
+    An unnamed default may be any storage except "local", which an archive's path would show.
+    """
+    target = outcome.shown_target
+    if target.kind is not TargetKind.STORAGE or target == LOCAL_TARGET:
+        return target == DEFAULT_TARGET
+    unnamed = (log for log in logs if log.target == DEFAULT_TARGET)
+    good = find_last_good_backup(get_backup_results(unnamed, outcome.machine.vm_id))
+    return good.archive_time > outcome.last_good_time
+
+
 def fetch_backup_outcome(
     history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
 ) -> BackupOutcome | None:
@@ -76,7 +96,7 @@ def fetch_backup_outcome(
     is_up_to_date = last_good_time > job.last_due
     run = _find_unfinished_run(history, job, machine, logs, last)
     if run and run.error:
-        last = BackupResult(run.task.end_time, run.error)
+        last = BackupResult(run.task.end_time, run.error, earliest_end=run.earliest_end)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
             history.reader.gaps.add("backup results", "a backup is still running", machine.node)
@@ -268,16 +288,19 @@ def find_failures_without_room(
                 yield machine, log
 
 
-def find_failed_task_logs(logs: list[BackupLog], since: float) -> list[BackupLog]:
+def find_failed_task_logs(
+    machines: list[Machine], logs: list[BackupLog], since: float
+) -> list[BackupLog]:
     """Return the logs of backup tasks that failed entirely after the time `since`, oldest first.
 
     Such a failure is not specific to one machine. Examples are a failed hook script and an
     unreachable storage. A later task on the node supersedes it if that has the same target and
-    machines, as far as the failed task has logged them.
+    machines, as far as the failed task has logged them. So do later tasks that have together
+    reached all of its `machines`.
     """
     failed = []
     later_tasks: set[tuple[object, ...]] = set()
-    for log in logs:
+    for position, log in enumerate(logs):
         keys: list[tuple[object, ...]] = [(log.task.node, log.task.id)]
         for target in reversed(log.targets):
             keys.append((*keys[0], target))
@@ -285,7 +308,20 @@ def find_failed_task_logs(logs: list[BackupLog], since: float) -> list[BackupLog
                 keys.append((*keys[0], target, parse_selection(log)))
         # A single machine's task without a target is left to `find_failed_outcomes`.
         is_current = keys[-1] not in later_tasks and (log.targets or not log.task.id)
-        if log.error and is_current and log.task.end_time > since:
+        is_recent_failure = log.error and log.task.end_time > since
+        if is_recent_failure and is_current and not _was_repeated(log, machines, logs[:position]):
             failed.append(log)
         later_tasks.update(keys)
     return failed[::-1]
+
+
+def _was_repeated(log: BackupLog, machines: list[Machine], later_logs: list[BackupLog]) -> bool:
+    complete = [
+        later
+        for later in later_logs
+        if log.target in later.targets and not (later.error or later.task.is_running)
+    ]
+    named = [machine for machine in machines if command_names_machine(log, machine)]
+    return bool(named) and all(
+        any(command_names_machine(later, machine) for later in complete) for machine in named
+    )

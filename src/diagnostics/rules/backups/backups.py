@@ -36,6 +36,7 @@ from .backup_outcomes import (
     find_failed_outcomes,
     find_failed_task_logs,
     format_common_target,
+    may_have_later_backup,
 )
 from .backup_sizes import check_backup_sizes
 from .empty_backups import check_empty_backups
@@ -120,14 +121,14 @@ def _check_last_backups(
         f for f in failures if (f.machine.vm_id, f.last.end_time, f.last.error) not in known
     )
     for group in _group_by_cause(problems):
-        text = _describe_backup_problem(group, times) + _explain_lock_holder(context, group)
+        text = _describe_backup_problem(group, logs, times) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
     yield from check_missed_runs(context, due, logs, outcomes)
     reported_errors = {outcome.last.error for outcome in problems}
     failed_logs = [
         log
-        for log in find_failed_task_logs(logs, since)
+        for log in find_failed_task_logs(context.fetch_all_machines(), logs, since)
         if log.error not in reported_errors and _probe_relevant(context, log)
     ]
     for log_group in group_by(failed_logs, lambda log: (log.target, log.error)).values():
@@ -154,11 +155,13 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
     return [list(group.values()) for group in groups.values()]
 
 
-def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -> str:
+def _describe_backup_problem(
+    group: list[BackupOutcome], logs: list[BackupLog], times: TimeFormatter
+) -> str:
     first = group[0]
     names = format_names_or_count(outcome.machine for outcome in group)
     target = _format_destination(first.shown_target)
-    when = times.format_when(*(outcome.last.end_time for outcome in group))
+    when = times.format_when(*(time for outcome in group for time in outcome.last.end_bounds))
     error = quote(first.last.error)
     if first.last.is_good:
         verb = inflect(group, "was", "were")
@@ -170,6 +173,10 @@ def _describe_backup_problem(group: list[BackupOutcome], times: TimeFormatter) -
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
+    elif any(may_have_later_backup(outcome, logs) for outcome in group):
+        last_good = (
+            "The last good backup there is unknown, because not all logs name their storage."
+        )
     text = f"Backup of {names}{target} failed {when}: {error}. {last_good}"
     if HIBERNATION_ERROR in first.last.error:
         return f"{text} {HIBERNATION_EXPLANATION}"
@@ -211,7 +218,7 @@ def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> F
     target = _format_destination(logs[0].target)
     nodes = join_truncated(sorted({log.task.node for log in logs}))
     end_times = [log.task.end_time for log in logs]
-    when = times.format_when(*end_times)
+    when = times.format_when(*(log.earliest_end for log in logs), *end_times)
     text = f"A backup task{target} failed on {nodes} {when}: {quote(logs[0].error)}."
     if LOCK_ERROR in logs[0].error:
         text += f" {LOCK_EXPLANATION}"

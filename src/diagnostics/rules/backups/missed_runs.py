@@ -23,7 +23,7 @@ from ...explanations.backup_jobs import (
     explain_blocking_backup,
 )
 from ..base import Finding, RuleContext, Severity
-from .backup_outcomes import BackupOutcome, format_common_target
+from .backup_outcomes import BackupOutcome, format_common_target, may_have_later_backup
 
 RUN_NOW_STEP = 'select the job in Datacenter > Backup and click "Run now".'
 
@@ -67,6 +67,9 @@ def _explain_last_backups(
     target = format_common_target(group)
     oldest = min(outcome.last_good_time for outcome in group)
     newest = max(outcome.last_good_time for outcome in group)
+    is_uncertain = any(may_have_later_backup(outcome, logs) for outcome in group)
+    if not newest and is_uncertain:
+        return f"{subject} no known backup on {target}."
     if not newest:
         return f"{subject} no good backup on {target} in the latest logs."
     other_runs = fetch_runs_of_other_jobs(history, job)
@@ -78,7 +81,7 @@ def _explain_last_backups(
     since = times.format_with_age(newest)
     if oldest < newest - DAY:
         since += f", and one of them since {times.format_with_age(oldest)}"
-    noun = "backup" if is_complete else "known backup"
+    noun = "backup" if is_complete and not is_uncertain else "known backup"
     return f"{subject} had no {noun} on {target} since {since}."
 
 

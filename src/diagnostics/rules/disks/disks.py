@@ -58,6 +58,7 @@ from ....text.formatting import (
 from ....text.guide import cite_guide
 from ....text.names import format_names_or_count, format_storage_names
 from ....text.sanitize import quote, sanitize
+from ....text.times import HOUR
 from ....transport.api import wait_for_all, wait_for_result
 from ....transport.cache import Ttl
 from ....transport.gaps import DISK_QUERY_ADVICE, STILL_BEING_READ
@@ -115,6 +116,7 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
     rows = fetch_disk_rows(context)
     if context.is_cluster_wide or context.topic is Topic.NODE:
         _record_unknown_health(reader, rows)
+        _record_old_readings(reader, {node for node, _ in rows})
     if context.is_cluster_wide:
         _record_software_raid(reader, rows)
     failing: dict[object, tuple[Disk, DiskRow]] = {}
@@ -375,6 +377,14 @@ def _record_software_raid(reader: ClusterReader, rows: list[tuple[str, DiskRow]]
     for node, row in rows:
         if row.get("used") == "linux_raid_member":
             reader.gaps.add("software RAID", reason, node)
+
+
+def _record_old_readings(reader: ClusterReader, nodes: set[str]) -> None:
+    for node in nodes:
+        age = reader.get_cache_age(CACHED_DISK_LIST, node) or 0
+        if age > HOUR and not reader.fetch_error(CACHED_DISK_LIST, node):
+            reason = f"the last reading is {age / HOUR:.0f} h old, and list_storage reads it anew"
+            reader.gaps.add("current disk health", reason, node)
 
 
 def _record_unknown_health(reader: ClusterReader, rows: list[tuple[str, DiskRow]]) -> None:

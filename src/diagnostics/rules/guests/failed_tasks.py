@@ -130,7 +130,7 @@ def _check_recurring_failures(history: TaskHistory, source: Machine, clones: lis
     reason = quote(fetch_failure_reason(reader, last.path, last.status))
     text = (
         f"Clone of {source.short} failed{count} in the last 24 hours, most recently on {last.node} "
-        f"{times.format_when(last.end_time)}: {reason}. The last clone that worked ended "
+        f"{times.format_when(*last.end_bounds)}: {reason}. The last clone that worked ended "
         f"{times.format_when(last_success)}."
     )
     return Finding(Severity.WARNING, text, [last.end_time])
@@ -194,7 +194,9 @@ def _explain_failure(
     if names := join_or_count([_format_task_target(task, machines) for task in tasks if task.id]):
         subject += f" of {names}"
     nodes = join_truncated(sorted({task.node for task in tasks}))
-    when = reader.fetch_time_formatter().format_when(*(task.end_time for task in tasks))
+    when = reader.fetch_time_formatter().format_when(
+        *(time for t in tasks for time in t.end_bounds)
+    )
     is_migration = last.operation is Operation.MIGRATE
     # A migration's error can be about either node, and does not say which.
     targets = explain_migration_targets(reader, tasks) if is_migration else ""
@@ -259,7 +261,7 @@ def check_unconfirmed_boots(context: RuleContext) -> Iterator[Finding]:
         if _has_failed(machine, starts, qemu_responds=machine.vm_id in responding_ids):
             task = next(task for task in starts if task.failed)
             reason = quote(fetch_failure_reason(reader, task.path, task.status))
-            when = reader.fetch_time_formatter().format_when(task.end_time)
+            when = reader.fetch_time_formatter().format_when(*task.end_bounds)
             text = f"Start of {machine.label} failed {when}: {reason}. {UNCONFIRMED_BOOT}"
             yield Finding(Severity.WARNING, text, [task.end_time])
 

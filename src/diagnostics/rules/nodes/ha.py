@@ -92,7 +92,7 @@ def _check_machines_left_off(
         if not probe_shutting_down(history, machine.node)
     ]
     stops = (stop.outdated or stop for stop in fetch_last_stops(history, stopped, ["hour", "day"]))
-    if waiting := [stop.machine for stop in stops if (stop.time or stop.bounds[1]) <= since]:
+    if waiting := [stop.machine for stop in stops if stop.bounds[1] <= since]:
         text = (
             f"HA wants {join_machine_labels(waiting)} running, but has not started "
             f"{inflect(waiting, 'it', 'them')} after {format_duration(MAX_RESTART_WAIT)} or more. "

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from ....cluster.guests.config import fetch_configs
+from ....cluster.guests.machines import fetch_machines
 from ....cluster.storage.thin_pools import (
     THIN_POOLS,
     ThinPool,
@@ -22,12 +24,27 @@ def check_thin_pools(context: RuleContext) -> Iterator[Finding]:
     for pool in fetch_thin_pools(reader, context.fetch_nodes_to_scan()):
         if pool.has_problem:
             storages = fetch_storages_on_thin_pool(reader, pool)
+            text = _describe_problem(pool, storages)
+            if pool.has_failed and _probe_may_hold_containers(context, pool, storages):
+                text += f" {READ_ONLY_CONTAINER_ADVICE}"
             yield Finding(
                 Severity.CRITICAL if pool.has_failed else Severity.WARNING,
-                _describe_problem(pool, storages),
+                text,
                 storages=storages,
                 suspects=fetch_untraced_thin_storages(reader, pool.node),
             )
+
+
+def _probe_may_hold_containers(
+    context: RuleContext, pool: ThinPool, storages: NodeStorages
+) -> bool:
+    """A container counts unless its configuration shows that it has no disk on the pool."""
+    reader = context.reader
+    machines = fetch_machines(reader) if context.is_storage_list else context.fetch_machines()
+    containers = [m for m in machines if m.type == "lxc" and m.node == pool.node]
+    names = {name for _, name in (*storages, *fetch_untraced_thin_storages(reader, pool.node))}
+    configs = fetch_configs(reader, containers).values()
+    return len(configs) < len(containers) or any(names.intersection(c.storages) for c in configs)
 
 
 def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
@@ -38,7 +55,7 @@ def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
         return (
             f"Thin pool {label} has failed and is read-only, so writes to {target} fail (metadata "
             f"{metadata} full, data {format_percent(pool.data_usage)}). Check and repair the pool "
-            f"as lvmthin(7) describes, before you add space. {READ_ONLY_CONTAINER_ADVICE}"
+            "as lvmthin(7) describes, before you add space."
         )
     return (
         f"The metadata of thin pool {label} is {metadata} full. When the metadata runs out, the "
