@@ -61,7 +61,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
 )
 STATUS_ONLY_HINT = (
     "Only the machines' status was checked for problems. list_infrastructure has the rest, such as "
-    "disks, storages and backups, and tells which stopped machines should be running."
+    "stopped machines that should be running."
 )
 MACHINES_ONLY_HINT = (
     "Only the machines and their storages were checked for problems. list_infrastructure has the "
@@ -69,10 +69,9 @@ MACHINES_ONLY_HINT = (
 )
 INSIDE_VMS_CHECKS = "whether any VMs have frozen or have full file systems"
 NO_DETAILS_HINT = (
-    "Addresses, OS types, disks, devices, snapshots and backups are shown for lists of up to "
-    f"{MAX_MACHINES_WITH_DEFAULT_DETAILS} machines. "
-    f"Pass details=true to get them for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS}, and to "
-    f"check {INSIDE_VMS_CHECKS}."
+    f"A list of up to {MAX_MACHINES_WITH_DEFAULT_DETAILS} machines, or "
+    f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} with details=true, has addresses, OS types, disks, "
+    f"devices, snapshots and backups, and checks {INSIDE_VMS_CHECKS}."
 )
 TOO_MANY_MACHINES_HINT = (
     f"Details and past usage are shown for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS} machines. "
@@ -155,17 +154,17 @@ def _record_silent_gaps(selection: Selection) -> None:
 
 
 def _describe_omissions(selection: Selection, topic: Topic) -> list[str]:
-    """Say which problems and details the list leaves out, and how to get them."""
-    notes = []
+    """Say in one note which problems and details the list leaves out, and how to get them."""
+    hints = []
     if topic is Topic.STATUS:
-        notes.append(STATUS_ONLY_HINT)
+        hints.append(STATUS_ONLY_HINT)
     elif selection.is_plain:
-        notes.append(MACHINES_ONLY_HINT)
+        hints.append(MACHINES_ONLY_HINT)
     if selection.has_too_many_for_details and (selection.wants_details or selection.period):
-        notes.append(TOO_MANY_MACHINES_HINT)
+        hints.append(TOO_MANY_MACHINES_HINT)
     elif not selection.is_detailed:
-        notes.append(NO_DETAILS_HINT)
-    return notes
+        hints.append(NO_DETAILS_HINT)
+    return [" ".join(hints)] if hints else []
 
 
 def run_fetcher(

@@ -220,7 +220,7 @@ def test_list_machines_truncates_a_long_answer_with_a_note(call: Call, cluster: 
     assert len(json.dumps(answer.data)) < 40_000
     shown = len(re.findall(r"(?m)^(?:VM|CT) \d+ .* \| pve0", answer.text))
     assert f"Not shown: {900 - shown} more rows" in answer.text
-    assert "for lists of up to 10 machines" in answer.text
+    assert "A list of up to 10 machines, or 100 with details=true" in answer.text
     for text in (answer.text, answer.data["notes"][-1]):  # clients may show only one
         assert "Filter by node, status, name, tag or pool to see them." in text
     assert len(answer.data["machines"]) + answer.data["not_shown"] == answer.data["total"] == 900

@@ -138,4 +138,4 @@ def test_good_runs_with_unread_logs_do_not_cover_the_failed_ones(list_events, ha
 def test_the_machines_that_a_failed_job_backed_up_are_those_of_one_node(list_events):
     failure = add_backup_task(LAST_NIGHT, 100, 202, _202="got timeout")
     (line,) = (line for line in list_events(failure, PVE2_BACKUP) if "failed" in line)
-    assert line.endswith('CT 202 (old): "got timeout"; backed up on pve1: VM 100 (db).')
+    assert line.endswith('CT 202 (old): "got timeout"; backed up 1 machine on pve1.')

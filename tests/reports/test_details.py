@@ -53,10 +53,12 @@ def test_the_details_argument_adds_full_disks_old_snapshots_and_storages(monkeyp
     assert machines[112]["fullest_disk"]["mountpoint"] == "/var"
     assert machines[101]["oldest_snapshot"] == NOW - 200 * DAY
     assert machines[300]["storages"] == ["nas-vm"]
+    (row,) = (line for line in result.text.splitlines() if line.startswith("VM 300 (db) |"))
+    assert "| nas-vm |" in row
+    assert result.text.count("Disks on") == 1
     for line in (
         'Fullest guest file systems: VM 112 (agentok) "/var" 95%',
         "Oldest snapshots: VM 101 (ignorer) from 2026-05-31",
-        'Disks on storage "nas-vm": VM 300 (db).',
     ):
         assert line in result.text
         assert any(note.startswith(line) for note in result.data["notes"])
@@ -126,8 +128,8 @@ def test_the_summary_still_covers_machines_that_were_dropped_to_fit_the_size_lim
     assert max(len(result.text), len(json.dumps(result.data))) <= limit
     assert len(result.data["machines"]) + result.data["not_shown"] == 12
     assert f"Not shown: {result.data['not_shown']} more rows" in result.data["notes"][-1]
-    vm_ids = ", ".join(map(str, range(100, 112)))
-    assert f'Disks on storage "local-lvm": machines {vm_ids}.' in result.data["notes"]
+    assert result.data["summary"].startswith("12 machines")
+    assert "File system usage is unknown for 12 running machines." in result.data["notes"]
 
 
 def build_vm(vm_id, **fields):

@@ -48,4 +48,6 @@ def test_a_list_says_if_it_checked_only_the_status_of_machines(ask, arguments, i
     answer = ask(tool="list_machines", **arguments)
     note = "Only the machines' status was checked for problems. list_infrastructure has the rest"
     assert (note in answer.text) is is_status_only
-    assert (note in " ".join(answer.data["notes"])) is is_status_only
+    notes = [line for line in answer.data["notes"] if note in line]
+    assert len(notes) == is_status_only
+    assert all("details=true" in line for line in notes)

@@ -4,7 +4,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from ...cluster.tasks.vzdump_log import parse_storage_name
-from ...text.formatting import inflect, join_truncated
+from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.sanitize import quote, sanitize
 from .entry import Entry
 from .merging import MAX_BURST_INTERVAL, EntryGroup, group_into_bursts
@@ -67,8 +67,8 @@ def _describe_results(
         text = f"{actor} failed to back up {_format_backups(formatter, group, failures)}"
         text += _format_errors(failures)
         if successes:
-            nodes = _format_nodes(formatter, group)
-            text += f"; backed up{nodes}: {_format_machine_names(formatter, successes)}"
+            machines = pluralize(_count_machines(formatter, successes), "machine")
+            text += f"; backed up {machines}{_format_nodes(formatter, group)}"
         return text + _format_failed_thaws(formatter, results)
     is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
     if is_large and group[0].is_backup_job and all(e.task and e.task.succeeded for e in group):
@@ -132,7 +132,7 @@ def _format_backups(
 ) -> str:
     """Name machines and their storage. Only the backups of a single machine are counted."""
     text = _format_machine_names(formatter, results) + _format_storage(group)
-    machine_count = len(formatter.list_names((result.vm_id, result.entry) for result in results))
+    machine_count = _count_machines(formatter, results)
     if machine_count == 1:
         return text + format_count(len(results), group)
     return f"{text} repeatedly" if len(results) >= 2 * machine_count else text
@@ -167,6 +167,10 @@ def _format_run_count(group: EntryGroup) -> str:
     """Say how often a backup job ran, or "" for once. Each run creates one task on every node."""
     counts = set(Counter(entry.node for entry in group).values())
     return format_count(max(counts), group) if len(counts) == 1 else " repeatedly"
+
+
+def _count_machines(formatter: NameFormatter, results: list[MachineBackup]) -> int:
+    return len(formatter.list_names((result.vm_id, result.entry) for result in results))
 
 
 def _format_machine_names(formatter: NameFormatter, results: list[MachineBackup]) -> str:

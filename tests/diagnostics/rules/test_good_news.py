@@ -51,8 +51,8 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
         "All 2 ZFS pools on pve1 report ONLINE and no errors.",
         "Replication covers only VM 100 (web), and synced successfully at 18:58 (5 min ago).",
         (
-            "The package lists on pve1, pve2, pve3, whose age is unknown, have no newer Proxmox "
-            "packages. Only Proxmox's own packages were checked, not the rest of Debian."
+            "Package lists of unknown age show no updates on pve1, pve2, pve3 "
+            "(Proxmox's packages only)."
         ),
     ]
 

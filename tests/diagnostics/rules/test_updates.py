@@ -112,7 +112,7 @@ def test_a_version_past_its_end_of_life_gets_a_notice(
     ids=["apt-get update failed", "lost", "outdated", "tasks lost"],
 )
 def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override):
-    assert "- The package lists on pve2, pve3, whose age is unknown, have no" in ask(override).text
+    assert "- Package lists of unknown age show no updates on pve2, pve3 (" in ask(override).text
 
 
 def test_pending_updates_say_that_other_packages_were_not_checked(ask):
@@ -194,7 +194,7 @@ def test_a_node_without_a_repository_gets_a_notice_and_no_good_news(ask, offered
     )
     assert (notice in text) is lacks_repository
     nodes = "pve2, pve3" if lacks_repository else "pve1, pve2, pve3"
-    assert f"The package lists on {nodes}, whose age is unknown, have no newer" in text
+    assert f"Package lists of unknown age show no updates on {nodes} (" in text
 
 
 def test_a_mirror_without_an_origin_counts_if_it_has_an_update(ask):

@@ -88,10 +88,10 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     if current and not pending:
         # The lists may be old: apt-get update only warns if it cannot resolve a host name.
         text = (
-            f"The package lists on {join_truncated(current)}, whose age is unknown, have no newer "
-            "Proxmox packages."
+            f"Package lists of unknown age show no updates on {join_truncated(current)} "
+            "(Proxmox's packages only)."
         )
-        yield Finding(Severity.OK, f"{text} {SCOPE_NOTE}")
+        yield Finding(Severity.OK, text)
 
 
 def _shows_problem(packages: list[PackageRow]) -> bool:
