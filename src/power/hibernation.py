@@ -3,6 +3,7 @@
 A resume that cannot free the saved memory fails, but the VM runs and keeps the lock "suspended"
 (`vm_start_nolock` in QemuServer.pm). Once it is off again, it looks like a hibernated VM, and only
 its tasks tell the two apart. A VM that was only unlocked loads the memory too, and is not checked.
+After more than MAX_START_LOGS failed starts, the start is refused, because some logs stay unread.
 """
 
 from itertools import takewhile

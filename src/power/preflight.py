@@ -140,7 +140,7 @@ def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> No
 
 
 def _may_be_copy(machine: Machine) -> bool:
-    return not machine.runs and machine.lock in (None, "migrate")
+    return not machine.runs and machine.lock in (None, "migrate", "mounted")
 
 
 def _fetch_machine_and_history(

@@ -2,7 +2,8 @@
 
 Only a guest's configuration has the sizes of all its disks. A total therefore needs the
 configuration of every guest on a local storage's node, or in a shared storage's cluster. Two
-storages on one thin pool or ZFS pool each have their own total, which names the other.
+storages on one thin pool or ZFS pool each have their own total, which names the other. A volume
+of two guests counts once. For hidden guests, see `can_audit_all_guests`.
 """
 
 from collections import defaultdict
@@ -17,6 +18,7 @@ from ..cluster.guests.config import (
 from ..cluster.guests.machines import CREATION_LOCKS, probe_sees_all_guests
 from ..cluster.storage.shared_space import (
     fetch_storages_in_same_space,
+    fetch_zfs_pool_name,
     is_same_file_system,
     list_possible_sharers,
 )
@@ -142,8 +144,21 @@ def _explain_sharing(reader: ClusterReader, storage: Storage, others: list[Stora
         candidates = list_possible_sharers(storage, others)
         candidates += (other for other in others if is_same_file_system(storage, other))
         sharers = fetch_storages_in_same_space(reader, storage, candidates) if candidates else []
+        sharers += _fetch_datasets_on_same_pool(reader, storage, others)
     names = format_storage_names(other.storage for other in sharers if other is not storage)
     return names and f"The disks on {names} appear to use the same space, and are not included."
+
+
+def _fetch_datasets_on_same_pool(
+    reader: ClusterReader, storage: Storage, others: list[Storage]
+) -> list[Storage]:
+    """A quota gives a ZFS storage other figures, but does not reserve its space."""
+    datasets = [other for other in others if other.type == storage.type == "zfspool"]
+    return [
+        other
+        for other in datasets
+        if fetch_zfs_pool_name(reader, other, []) == fetch_zfs_pool_name(reader, storage, [])
+    ]
 
 
 def _describe_falsely_shared(storage: Storage) -> str:

@@ -20,6 +20,7 @@ from tests.support.power_states import (
     HIBERNATED,
     LOST_DISK,
     MIGRATED,
+    REMOTE_LOG,
     RUNNING,
     STOPPED,
     VM,
@@ -192,6 +193,23 @@ def test_a_list_that_was_not_needed_is_not_called_late(monkeypatch, lock, posts)
     came_back = STOPPED, add_task_at(-DAY, "qmigrate", 100), set_machine("qemu/100", lock=lock)
     text, cluster = try_action(monkeypatch, Refusal("start", "", came_back))
     assert (len(cluster.posts), "did not arrive" in text) == (posts, False)
+
+
+def test_a_mounted_copy_is_refused_if_only_its_node_lists_the_migration(monkeypatch):
+    def drop_migration(recorded):
+        response = recorded["before"]["/cluster/tasks"]
+        response["data"] = [row for row in response["data"] if row["type"] != "vzmigrate"]
+
+    copy = (
+        set_machine("lxc/200", status="stopped", uptime=0, lock="mounted"),
+        add_task_at(-2 * DAY, "vzmigrate", 200, log=REMOTE_LOG),
+        drop_migration,
+    )
+    cluster = ChangingCluster(healthy_recording(*copy))
+    cluster.start(monkeypatch)
+    with pytest.raises(ProxmoxError, match="must stay off"):
+        new_client().set_machine_state("pve1", 200, "start")
+    assert cluster.posts == []
 
 
 def test_a_start_after_a_slow_status_still_warns_of_a_full_storage(monkeypatch):

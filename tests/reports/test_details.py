@@ -54,7 +54,7 @@ def test_the_details_argument_adds_full_disks_old_snapshots_and_storages(monkeyp
     assert machines[101]["oldest_snapshot"] == NOW - 200 * DAY
     assert machines[300]["storages"] == ["nas-vm"]
     (row,) = (line for line in result.text.splitlines() if line.startswith("VM 300 (db) |"))
-    assert "| nas-vm |" in row
+    assert "| nas-vm (" in row
     assert result.text.count("Disks on") == 1
     for line in (
         'Fullest guest file systems: VM 112 (agentok) "/var" 95%',

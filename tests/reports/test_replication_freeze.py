@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
+from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import ETHERNET, build_file_system, set_guest_agent_data, set_response
 from tests.support.replay import load_recording, record_requests
 from tests.support.scenarios import NOW, healthy_recording, power_scenario
@@ -95,6 +96,18 @@ def test_the_source_of_a_running_clone_is_not_asked(
     answer = ask(agent, clone, tool="list_machines", name=name)
     assert has_asked_agent(urls) is is_asked
     assert ("is 95% full" in answer.text) is is_asked
+
+
+@pytest.mark.parametrize(
+    ("node", "state", "is_asked"),
+    [("pve3", PVE3_OFFLINE, True), ("pve1", set_response("/cluster/tasks", None, 596), False)],
+    ids=["it has died with another node", "only the node lists it"],
+)
+def test_a_clone_counts_on_the_node_of_its_source(ask, monkeypatch, node, state, is_asked):
+    urls = record_requests(monkeypatch)
+    clone = add_task_at(0, "qmclone", 100, status=None, node=node)
+    ask(set_guest_agent_data(100, [ETHERNET], []), clone, state, tool="list_machines", name="100")
+    assert has_asked_agent(urls) is is_asked
 
 
 def test_a_start_does_not_ask_the_source_of_a_running_clone(monkeypatch):

@@ -189,8 +189,10 @@ def test_a_shared_directory_has_a_total_only_if_its_sizes_agree(
 
 
 @pytest.mark.parametrize(("other_pool", "is_shared"), [("data", True), ("other", False)])
-@pytest.mark.parametrize("kind", ["lvmthin", "zfspool"])
-def test_storages_on_one_pool_name_each_other(list_totals, kind, other_pool, is_shared):
+@pytest.mark.parametrize(
+    ("kind", "quota"), [("lvmthin", {}), ("zfspool", {}), ("zfspool", {"maxdisk": 10 * GIB})]
+)
+def test_storages_on_one_pool_name_each_other(list_totals, kind, quota, other_pool, is_shared):
     pools = {"thin": "data", "second": other_pool}
     configs = [
         {"storage": name, "vgname": "pve", "thinpool": pool}
@@ -199,13 +201,25 @@ def test_storages_on_one_pool_name_each_other(list_totals, kind, other_pool, is_
         for name, pool in pools.items()
     ]
     lines = list_totals(
-        *(add_storage(name, "pve2", kind) for name in pools),
+        add_storage("thin", "pve2", kind),
+        add_storage("second", "pve2", kind, **quota),
         set_response("/storage", configs),
         set_response(CONTAINER, {"rootfs": "second:vm-310-disk-0,size=8G"}),
     )
     for name, other in (("thin", "second"), ("second", "thin")):
         (line,) = (line for line in lines if line.startswith(f'Storage "{name}"'))
         assert (f'The disks on storage "{other}" appear to use the same space' in line) is is_shared
+
+
+@pytest.mark.parametrize("kind", ["lvmthin", "zfspool"])
+def test_unread_configurations_do_not_put_storages_on_one_pool(list_totals, kind):
+    lines = list_totals(
+        *(add_storage(name, "pve2", kind) for name in ("thin", "second")),
+        set_response("/storage", None, 596),
+        set_response(CONTAINER, {"rootfs": "second:vm-310-disk-0,size=8G"}),
+    )
+    (line,) = (line for line in lines if line.startswith('Storage "second"'))
+    assert "same space" not in line
 
 
 def test_the_guest_of_a_volume_without_a_size_is_named(list_totals):

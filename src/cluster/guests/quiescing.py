@@ -17,7 +17,7 @@ from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
 from ..tasks.task import Task
-from ..tasks.task_lists import CLUSTER_TASKS
+from ..tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, NodeTaskIndex
 from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob, is_disabled
 
 QUIESCING_LOCKS = ("backup", "snapshot")
@@ -44,16 +44,30 @@ def fetch_quiescing_risks(
     vms = [machine for machine in machines if machine.type == "qemu"]
     reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in QUIESCING_LOCKS])
     if tasks is None:
-        tasks = reader.fetch_list(CLUSTER_TASKS) if vms else []
-    source_ids = {task.vm_id for task in tasks if task.type == "qmclone" and task.is_running}
+        tasks = _fetch_tasks(reader, vms) if vms else []
+    # A task that has died with its node stays listed as running.
+    sources = {(t.node, t.vm_id) for t in tasks if t.type == "qmclone" and t.is_running}
     for vm in vms:
-        if vm.vm_id in source_ids:
+        if (vm.node, vm.vm_id) in sources:
             reasons[vm.vm_id] = CLONE_IS_RUNNING
         elif vm.lock in QUIESCING_LOCKS:
             reasons[vm.vm_id] = (
                 f"a {vm.lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
             )
     return {vm_id: MayBeQuiescedError(reason) for vm_id, reason in reasons.items()}
+
+
+def _fetch_tasks(reader: ClusterReader, vms: list[Machine]) -> list[Task]:
+    """The nodes' own lists are only a substitute, because they are cached."""
+    if not reader.fetch_error(CLUSTER_TASKS):
+        return reader.fetch_list(CLUSTER_TASKS)
+    indexes = reader.fetch_many({vm.node: NODE_TASKS.for_node(vm.node) for vm in vms})
+    return [
+        task
+        for vm in vms
+        if isinstance(index := indexes[vm.node], NodeTaskIndex)
+        for task in index.tasks.get(vm.vm_id, [])
+    ]
 
 
 def _fetch_replication_risks(reader: ClusterReader, vms: list[Machine]) -> dict[int, str]:

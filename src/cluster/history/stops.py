@@ -384,8 +384,8 @@ def _add_range_of_failed_shutdown(stop: Stop, task: Task) -> Stop:
     """The guest went off by its node's boot, at which an interrupted task gets its end."""
     has_timed_out = task.status in SHUTDOWN_TIMEOUT_STATUSES
     span = Span(task.end_time if has_timed_out else task.start_time, stop.node_boot_time)
-    time_range = span if span.duration > MAX_EXACT_WINDOW else None
-    return stop._replace(time=int(span.start), time_range=time_range)
+    is_exact = has_timed_out and span.duration <= MAX_EXACT_WINDOW
+    return stop._replace(time=int(span.start), time_range=None if is_exact else span)
 
 
 def _find_end_of_shutdown(history: TaskHistory, machine: Machine, start_time: int) -> int:

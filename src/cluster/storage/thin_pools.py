@@ -88,7 +88,8 @@ def fetch_storages_on_same_thin_pool(
     candidates = [s for s in others if (s.type, s.total) == (storage.type, storage.total)]
     configs = reader.fetch_list(STORAGE_CONFIGS) if candidates else []
     pools = {config["storage"]: _parse_pool_name(config) for config in configs}
-    return [s for s in candidates if pools.get(s.storage) == pools.get(storage.storage)]
+    pool = pools.get(storage.storage)
+    return [other for other in candidates if pool and pools.get(other.storage) == pool]
 
 
 def _parse_pool_name(config: StorageConfig) -> str:

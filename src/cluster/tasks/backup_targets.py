@@ -20,7 +20,7 @@ class TargetKind(IntEnum):
 
 
 class Target(NamedTuple):
-    """`name` is a storage's name or a directory's absolute path, and otherwise empty."""
+    """`name` is a storage's name or a directory's path, and otherwise empty."""
 
     kind: TargetKind
     name: str = ""

@@ -21,7 +21,7 @@ GENERIC_ERROR = re.compile(
 HARMLESS_MESSAGE = re.compile(
     r"\b(info|warning|WARNING): |socket ignored$|^umount: .* not mounted|^unable to cleanup"
     r"|starting cleanup$|^could not notify|^error (before or during|after) data|^stopping swtpm"
-    r"|^run: |trying to remove 'create' +lock$"
+    r"|^run: |trying to remove 'create' +lock$|guest-fsfreeze-"
 )
 # After another failure, these come from the cleanup (restore_deactivate_volumes in QemuServer.pm).
 DEACTIVATION_ERRORS = ("volume deactivation failed", "can't deactivate LV")

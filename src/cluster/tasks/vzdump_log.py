@@ -19,11 +19,12 @@ from .backup_targets import (
     parse_directory,
 )
 from .failure_reasons import LOG_LINE, NOTIFICATION_ERROR, parse_failure_reason
-from .task import KILLED_STATUS, MAX_STATUS_CHARS, Task, parse_log_lines
+from .task import MAX_STATUS_CHARS, Task, parse_log_lines
 
 STORAGE_ERROR = re.compile(r"(?:activate storage|storage information for) '?([^' ]+)")
 STORAGE_OPTION = re.compile(r" --storage '?([^' ]+)")
 DUMPDIR_OPTION = re.compile(r" --dumpdir ('[^']*'|\S+)")
+SCRIPT_OPTION = re.compile(r" --script ('[^']*'|\S+)")
 STDOUT_LINE = "INFO: sending archive to stdout"  # the logged command line omits --stdout
 COMMAND_LINE = re.compile(r"^INFO: starting new backup job: (.*)")
 ARCHIVE_LINE = re.compile(r"INFO: creating .+ archive '")
@@ -35,6 +36,7 @@ TIMESTAMP_LINE = re.compile(
 )
 EXIT_STATUS_LINE = re.compile(r"TASK (?:ERROR: )?(.+)")
 LOCK_WAIT_LINE = "INFO: trying to get global lock - waiting..."
+LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
 LOCK_ACQUIRED_LINE = "INFO: got global lock"  # logged only after waiting for another backup
 NAME_LINE = re.compile(r"^INFO: (?:VM|CT) Name: (.*)")
 # A VM's line is logged when the percentage changes. A container has one only with a Backup Server.
@@ -159,6 +161,11 @@ class BackupLog(NamedTuple):
         return self.task.is_by_root and "--quiet 1" in self.command  # the scheduler adds it
 
     @property
+    def script(self) -> str:
+        """The command's hook script. Without one, that of /etc/vzdump.conf runs."""
+        return _find_first(SCRIPT_OPTION, [self.command])
+
+    @property
     def has_thaw_error(self) -> bool:
         return any(result.thaw_error for result in self.results.values())
 
@@ -189,8 +196,8 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
     command = _find_first(COMMAND_LINE, (str(row.get("t")) for row in parse_rows(data)))
     has_finished_sections = bool(results)
     error = parse_failure_reason(str(task.status), section) if task.failed else ""
-    # A scheduled task that gives up also has the status of a killed one, but logs its reason.
-    earliest_end = task.start_time if KILLED_STATUS in error else task.end_time
+    # A scheduled task that gives up waiting also has the status of a killed one.
+    earliest_end = task.end_time if LOCK_ERROR in error else task.end_bounds[0]
     vm_id, status = _parse_section_status(section)
     if not results and task.vm_id:
         vm_id = task.vm_id  # a single-machine backup may fail before it logs the ID
@@ -224,8 +231,11 @@ def _parse_targets(log: BackupLog, lines: list[str], has_results: bool) -> tuple
     if storage := _find_first(STORAGE_OPTION, [command]) if command else parse_storage_name(lines):
         return (Target(TargetKind.STORAGE, storage),)
     if dumpdir := _find_first(DUMPDIR_OPTION, [command]).strip("'"):
-        # Only the scheduler's working directory is known.
-        return (parse_directory(dumpdir),) if log.is_scheduled or dumpdir.startswith("/") else ()
+        if dumpdir.startswith("/"):
+            return (parse_directory(dumpdir),)
+        # Only the scheduler's working directory is known, but a task from cron looks the same.
+        names = Target(TargetKind.DIRECTORY, dumpdir), parse_directory(dumpdir)
+        return names if log.is_scheduled else ()
     if not has_results or STDOUT_LINE in lines:
         return ()
     if DEFAULT_DUMP_DIRECTORY in "\n".join(lines):

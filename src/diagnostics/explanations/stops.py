@@ -84,7 +84,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
         return f"killed during a bulk shutdown by {task.user}"
     if task and was_killed and stop.cause is StopCause.BY_TASK:
         return f"killed during a shutdown by {format_user(task, stop.machine)}"
-    if task and stop.cause is StopCause.IN_BULK and (stop.time_range or _was_not_carried_out(task)):
+    if task and stop.time_range and stop.cause is StopCause.IN_BULK:
         return f"went off during or after a bulk shutdown by {task.user}"
     if task and stop.cause is StopCause.IN_BULK:
         return f"{_describe_stop_task(task, task.user)} in a bulk shutdown"
@@ -103,11 +103,6 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
     if stop.node_boot_time:  # the machine may also have gone down with its node
         return NO_STOP_TASK
     return f"{NO_STOP_TASK}, as after a shutdown from inside or a crash"
-
-
-def _was_not_carried_out(shutdown: Task) -> bool:
-    """Whether a shutdown was refused or cut off. One that timed out has reached its guest."""
-    return shutdown.failed and shutdown.status not in SHUTDOWN_TIMEOUT_STATUSES
 
 
 def _describe_stop_task(task: Task, user: str) -> str:

@@ -28,6 +28,7 @@ def test_a_failed_shutdown_is_not_said_to_have_shut_the_vm_down(ask, boot, statu
     assert answer.data["machines"][0]["stopped_by"].startswith("went off during or after a bulk")
     (problem,) = list_problems_of_vm(answer)
     assert "shut down by" not in problem
+    assert "stopped between 16:00 and " in problem
 
 
 @pytest.mark.parametrize(

@@ -222,6 +222,25 @@ def test_a_stopped_job_is_over_once_later_tasks_have_reached_its_guests(call, st
     assert sum("received interrupt" in line for line in list_warnings(call(*state))) == count
 
 
+@pytest.mark.parametrize(
+    ("options", "later"),
+    [
+        (
+            "100 101 300 --storage nas",
+            add_backup_task(
+                LAST_NIGHT + HOUR, 300, node="pve2", options="100 101 300 --storage nas"
+            ),
+        ),
+        ("100 101 --storage nas --script /usr/local/bin/hook.sh", run_now(100, 101, 102)),
+    ],
+    ids=["another node has logged its IDs", "another job lacks the hook"],
+)
+def test_a_failed_hook_stays_until_it_has_run_for_the_same_guests(call, options, later):
+    failure = {"status": HOOK_ERROR, "end": (f"TASK ERROR: {HOOK_ERROR}",)}
+    answer = call(add_backup_task(LAST_NIGHT, 100, 101, options=options, **failure), later)
+    assert sum("job-end" in warning for warning in list_warnings(answer)) == 1
+
+
 LOCKED = "VM is locked (snapshot)"
 
 
@@ -268,10 +287,10 @@ def test_a_missed_run_allows_for_a_later_backup_to_the_unnamed_default(call, sto
     [
         ("user", ".", ""),
         ("user", "/mnt/a", ' to directory "/mnt/a"'),
-        ("scheduler", "a", ' to directory "/a"'),
+        ("scheduler", "a", ' to directory "a"'),  # root's crontab can look the same
     ],
 )
-def test_only_a_jobs_relative_directory_is_known(call, by, dumpdir, target):
+def test_a_relative_directory_is_not_resolved_by_a_guess(call, by, dumpdir, target):
     failure = add_backup_task(
         LAST_NIGHT, 100, options=f"100 --dumpdir {dumpdir}", by=by, _100=LOCKED
     )
@@ -279,12 +298,26 @@ def test_only_a_jobs_relative_directory_is_known(call, by, dumpdir, target):
     assert warning.startswith(f"WARNING: Backup of VM 100 (db){target} failed")
 
 
+def test_a_job_with_a_relative_directory_has_its_backups(call):
+    answer = call(
+        partial(add_job_without_storage, dumpdir="a"),
+        add_backup_task(LAST_NIGHT, 100, options="100 --dumpdir a"),
+    )
+    assert 'was backed up to directory "/a"' in answer.text
+    assert not list_warnings(answer)
+
+
+BEGUN = "INFO: Starting Backup of VM 100 (qemu)"
+FAILED_THAW = "ERROR: VM 100 qmp command 'guest-fsfreeze-thaw' failed - got timeout"
+
+
 @pytest.mark.parametrize("jobs", [[], [add_backup_job(LAST_NIGHT, vmid="100,101")]])
-@pytest.mark.parametrize("lines", [[], ["INFO: Starting Backup of VM 100 (qemu)"]])
+@pytest.mark.parametrize("lines", [[], [BEGUN], [BEGUN, FAILED_THAW]])
 def test_a_backup_that_died_with_its_host_failed_at_some_time_before_the_boot(call, jobs, lines):
     command = "INFO: starting new backup job: vzdump 100 101 --storage nas --quiet 1"
     ending = {"endtime": LAST_NIGHT + 4 * HOUR}
     killed = add_failed_backup(LAST_NIGHT, "unexpected status", command, *lines, **ending)
     warnings = list_warnings(call(*jobs, killed))
     assert warnings
-    assert all("between Thu 20:00 and today 00:00" in warning for warning in warnings)
+    failure = 'between Thu 20:00 and today 00:00 (12 h to 8 h ago): "unexpected status'
+    assert all(failure in warning for warning in warnings)

@@ -527,3 +527,9 @@ def move_containers(recorded):
 def test_only_a_failed_pools_containers_need_a_reboot(list_problems, call, changes):
     (problem,) = list_problems("thin-metadata-full", *changes, **call)
     assert ("Containers can stay read-only, so reboot them" in problem) is (not changes)
+
+
+def test_a_failed_pool_may_hold_containers_if_their_list_is_lost(list_problems):
+    lost = set_response("/cluster/resources", None, 596)
+    (problem,) = list_problems("thin-metadata-full", lost, tool="list_storage")
+    assert "Containers can stay read-only" in problem

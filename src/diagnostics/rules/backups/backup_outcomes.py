@@ -88,7 +88,7 @@ def fetch_backup_outcome(
     node's task list is unavailable.
     """
     own_logs = [log for log in logs if machine.vm_id in log.results and job.target in log.targets]
-    shown_target = own_logs[0].target if own_logs else job.target
+    shown_target = own_logs[0].target if own_logs and job.target == DEFAULT_TARGET else job.target
     build_outcome = partial(BackupOutcome, machine, job.target, shown_target)
     results = get_backup_results(own_logs, machine.vm_id)
     last = results[0] if results else NO_BACKUP
@@ -289,14 +289,14 @@ def find_failures_without_room(
 
 
 def find_failed_task_logs(
-    machines: list[Machine], logs: list[BackupLog], since: float
+    history: TaskHistory, machines: list[Machine], logs: list[BackupLog], since: float
 ) -> list[BackupLog]:
     """Return the logs of backup tasks that failed entirely after the time `since`, oldest first.
 
     Such a failure is not specific to one machine. Examples are a failed hook script and an
     unreachable storage. A later task on the node supersedes it if that has the same target and
-    machines, as far as the failed task has logged them. So do later tasks that have together
-    reached all of its `machines`.
+    machines, as far as the failed task has logged them. So do later tasks with the same hook
+    script that have together reached all of its `machines`.
     """
     failed = []
     later_tasks: set[tuple[object, ...]] = set()
@@ -309,19 +309,30 @@ def find_failed_task_logs(
         # A single machine's task without a target is left to `find_failed_outcomes`.
         is_current = keys[-1] not in later_tasks and (log.targets or not log.task.id)
         is_recent_failure = log.error and log.task.end_time > since
-        if is_recent_failure and is_current and not _was_repeated(log, machines, logs[:position]):
+        is_open = is_recent_failure and is_current
+        if is_open and not _was_repeated(history, log, machines, logs[:position]):
             failed.append(log)
         later_tasks.update(keys)
     return failed[::-1]
 
 
-def _was_repeated(log: BackupLog, machines: list[Machine], later_logs: list[BackupLog]) -> bool:
+def _was_repeated(
+    history: TaskHistory, log: BackupLog, machines: list[Machine], later_logs: list[BackupLog]
+) -> bool:
     complete = [
         later
         for later in later_logs
-        if log.target in later.targets and not (later.error or later.task.is_running)
+        if log.target in later.targets and later.script == log.script
+        if not (later.error or later.task.is_running)
     ]
     named = [machine for machine in machines if command_names_machine(log, machine)]
     return bool(named) and all(
-        any(command_names_machine(later, machine) for later in complete) for machine in named
+        any(_has_reached(history, later, machine) for later in complete) for machine in named
+    )
+
+
+def _has_reached(history: TaskHistory, log: BackupLog, machine: Machine) -> bool:
+    """Every node logs all IDs of a job, but backs up only its own machines."""
+    return command_names_machine(log, machine) and was_on_node_at(
+        history, machine, log.task.node, log.task.start_time
     )

@@ -18,7 +18,7 @@ from ....cluster.history.lifetimes import find_node_at
 from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
-from ....cluster.tasks.vzdump_log import BackupLog
+from ....cluster.tasks.vzdump_log import LOCK_ERROR, BackupLog
 from ....text.formatting import group_by, inflect, join_truncated, pluralize
 from ....text.names import format_names_or_count
 from ....text.sanitize import quote
@@ -49,7 +49,6 @@ from .running_backups import check_running_backups
 from .unscheduled_backups import check_unscheduled_backups
 
 SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
-LOCK_ERROR = "can't acquire lock '/var/run/vzdump.lock'"  # `getlock` in VZDump.pm
 LOCK_EXPLANATION = "Another backup was running, and a node runs only one at a time."
 # A hibernated VM must keep this lock: a start resumes the VM and removes it. A running VM can have
 # it too, so it does not prove hibernation.
@@ -125,10 +124,11 @@ def _check_last_backups(
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
     yield from check_missed_runs(context, due, logs, outcomes)
+    history = context.fetch_history()
     reported_errors = {outcome.last.error for outcome in problems}
     failed_logs = [
         log
-        for log in find_failed_task_logs(context.fetch_all_machines(), logs, since)
+        for log in find_failed_task_logs(history, context.fetch_all_machines(), logs, since)
         if log.error not in reported_errors and _probe_relevant(context, log)
     ]
     for log_group in group_by(failed_logs, lambda log: (log.target, log.error)).values():

@@ -14,6 +14,7 @@ from ....cluster.storage.thin_pools import (
 from ....text.formatting import format_percent
 from ....text.names import format_storage_names
 from ....text.sanitize import quote
+from ....transport.endpoints import RESOURCES
 from ...explanations.space import MOVE_ADVICE, READ_ONLY_CONTAINER_ADVICE
 from ..base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic
 
@@ -40,6 +41,8 @@ def _probe_may_hold_containers(
 ) -> bool:
     """A container counts unless its configuration shows that it has no disk on the pool."""
     reader = context.reader
+    if reader.fetch_error(RESOURCES):
+        return True
     machines = fetch_machines(reader) if context.is_storage_list else context.fetch_machines()
     containers = [m for m in machines if m.type == "lxc" and m.node == pool.node]
     names = {name for _, name in (*storages, *fetch_untraced_thin_storages(reader, pool.node))}
