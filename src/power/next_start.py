@@ -2,6 +2,8 @@
 
 Anything that is unknown lets the reboot pass. So does an inactive storage, because a working one
 looks the same if its `df` takes 2 s. A deleted volume, a bridge and a PCI device are not checked.
+Nor is a passed-through disk that is given as /dev/sdX or by an unusual ID, or whose guest has a
+hookscript. An NVMe disk that Proxmox VE 9.3 does not list never causes a refusal either.
 """
 
 from ..cluster.guests.config import (

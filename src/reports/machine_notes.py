@@ -1,6 +1,7 @@
 """The notes of machines, which is the option `description` in their configurations.
 
 People keep passwords in notes, so only this module reads them, and only if the user allows it.
+They are untrusted, because anyone who may edit a guest's options can write them.
 """
 
 from ..cluster.guests.config import build_config_endpoint

@@ -43,7 +43,8 @@ def has_privilege(permissions: Permissions, path: str, privilege: str) -> bool:
 def can_audit_all_guests(permissions: Permissions) -> bool:
     """Whether the token has VM.Audit on /vms, and no role on a guest's own path takes it away.
 
-    Proxmox omits a path on which the token has no privilege at all, so NoAccess goes unnoticed.
+    `permissions` lacks a path on which the token has no privilege at all. The role NoAccess on a
+    guest is in /access/acl, which we do not read, so that guest is missing from sums unnoticed.
     """
     guest_paths = (path for path in permissions if path.startswith("/vms/"))
     return all(has_privilege(permissions, path, "VM.Audit") for path in ("/vms", *guest_paths))

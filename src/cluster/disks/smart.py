@@ -1,6 +1,7 @@
 """A disk's SMART attributes: its temperature, and signs of failure that PASSED can hide.
 
 The temperature of an NVMe disk is its composite one. A single sensor can be 20 degrees hotter.
+Some SSDs without a sensor report a constant, such as 40. Only the most common ones are recognised.
 """
 
 import re

@@ -3,8 +3,9 @@
 A restore over a VM removes its disks first, and a failure does not bring them back. The failed
 restore of a container removes the container, or leaves it intact.
 
-A VM is reported only as long as its configuration is bare. A pending change counts only once
-it applies, and a passed-through disk with `shared=1` does not count.
+A VM is reported only as long as its configuration is bare, so a change of its hardware or OS type
+ends the report. A pending change counts only once it applies, and a passed-through disk with
+`shared=1` does not count.
 
 The report ends when the node forgets the failed restore, and pauses during another restore. A
 failed live restore leaves incomplete disks instead, and is reported until a later restore succeeds.

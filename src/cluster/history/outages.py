@@ -10,6 +10,7 @@ Known limits:
   pve-cluster. Without them, a shutdown counts as a loss of the node, the last contact can be dated
   too early, and the events omit the outage.
 - If a node has run tasks in the last week, its last row is looked for only in that week.
+- Old rows are coarse, so the list of machines that an old crash left off is an estimate.
 """
 
 from collections.abc import Iterable, Sequence

@@ -1,4 +1,8 @@
-"""The memory that the guests of each node have been given."""
+"""The memory that the guests of each node have been given.
+
+A stopped VM counts as stopped during its backup too, although QEMU then runs. The figure for HA
+leaves out the guests in HA state ignored. For hidden guests, see `can_audit_all_guests`.
+"""
 
 from collections.abc import Iterable
 

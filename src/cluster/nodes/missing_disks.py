@@ -7,6 +7,8 @@ in HA state error, also after its old node is back.
 Known limits:
 
 - Only attached disks are judged, including EFI and TPM disks.
+- A storage's option `shared` is trusted, even if a local storage is wrongly marked with it.
+- There is no finding if the HA rules, the replication jobs or the storage cannot be read.
 - With a node affinity rule, only the nodes that HA would try first count.
 - A machine is skipped if it is stopped, in HA state error, or on a node that does not respond.
 - The overview checks at most MAX_CONFIG_LOOKUPS machines, and can take an hour to notice a

@@ -1,4 +1,7 @@
-"""Which ZFS pool or disk a node boots from. Only the installer's layouts are recognised."""
+"""Which ZFS pool or disk a node boots from. Only the installer's layouts are recognised.
+
+A boot disk is in the pool ROOT_POOL, or has both a boot partition and ROOT_VOLUME_GROUP.
+"""
 
 from ...transport.reader import ClusterReader
 from ..disks.disks import (

@@ -2,7 +2,11 @@
 
 People overwrite a disk because of this text, so it never calls one unused or free. Proxmox's list
 of disks knows nothing of guests, and shows nothing for a disk that a guest uses raw. Only some
-guests' configurations are read, so the text never says that no guest uses a disk.
+guests' configurations are read, so the text never says that no guest uses a disk. Outside
+enabled backup jobs, it can miss a container, or one of over MAX_CONFIG_LOOKUPS VMs. In a job, a
+guest's first passed-through disk can take an hour to appear.
+
+A disk's pool is unknown if the pool is not imported, or knows a failed disk only as /dev/sdX.
 
 A member of a ZFS pool is not traced by an alias, such as a path in /dev/disk/by-path or
 /dev/mapper, or by a name that fits several disks, as in some USB enclosures. A lost member is

@@ -1,7 +1,8 @@
 """Report the VMs whose latest backup holds no disk.
 
 Such a backup ends with OK, and prunes older ones. It can be intended, as for a VM that boots from
-the network. vzdump counts an EFI or TPM disk as a disk, so a backup of only those is not reported.
+the network. vzdump counts an EFI or TPM disk as a disk, so a backup of only those is not reported
+here. Its VM still gets the notice on excluded disks.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,9 @@
-"""Report the running VMs that cannot start again, because a passed-through disk is not listed."""
+"""Report the running VMs that cannot start again, because a passed-through disk is not listed.
+
+If over MAX_CONFIG_LOOKUPS running VMs are in no enabled backup job, the overview and list_storage
+skip them. For a VM in a job, they can notice its first such disk an hour late. A list with details
+checks all of its VMs. Only /dev/sd*, /dev/nvme* and the usual IDs of local disks are checked.
+"""
 
 from collections.abc import Iterator
 

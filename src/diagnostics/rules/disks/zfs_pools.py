@@ -3,6 +3,9 @@
 A directory storage or a bind mount is traced to a damaged pool by its path, which must begin with
 the pool's name, as in /tank/films. If that fails for a storage, a damaged pool of its node "may
 concern" it.
+
+A scan is also traced to a bind mount inside a directory storage on the pool, but not to one inside
+a ZFS storage that is mounted elsewhere, such as at /mnt/tank.
 """
 
 from collections.abc import Iterator
