@@ -253,7 +253,8 @@ class BackupJob:
     hour: int
     mode: str  # snapshot or stop
     excluded: tuple[int, ...]
-    tasks: list[Task] = field(default_factory=list)  # those that began when the job was due
+    # The tasks that began when the job was due
+    tasks: list[Task] = field(default_factory=list, repr=False)
 
 
 @dataclass
