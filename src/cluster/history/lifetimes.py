@@ -224,7 +224,9 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     next_node = after.node if after else machine.node
     has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
     # HA moves a stopped machine without a task.
-    may_move_unseen = machine.managed and before and before.type in STOP_TYPES
+    is_off_since = not (after or machine.runs)
+    may_lack_stop = is_off_since and (before.end_time if before else 0) < history.complete_since
+    may_move_unseen = machine.managed and (may_lack_stop or (before and before.type in STOP_TYPES))
     if may_move_unseen and (previous_node != next_node or time < history.complete_since):
         return None
     if previous_node == next_node and not has_left:
