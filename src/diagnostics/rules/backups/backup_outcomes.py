@@ -54,6 +54,7 @@ class BackupOutcome(NamedTuple):
     last_good_time: int  # 0 if no good backup is known
     was_missed: bool = False
     is_up_to_date: bool = False  # the job's latest run is covered by a good backup
+    may_be_outdated: bool = False  # the job has been due since `last`, with an unknown result
 
     @property
     def is_problem(self) -> bool:
@@ -107,7 +108,14 @@ def fetch_backup_outcome(
             return build_outcome(missed, last_good_time, True, is_up_to_date)
     has_hung = bool(last.error) and last.archive_time < job.missed_before
     is_up_to_date |= last.is_good and not has_hung
-    return build_outcome(last, last_good_time, is_up_to_date=is_up_to_date)
+    may_be_outdated = (
+        bool(last.error)
+        and last.end_time < job.last_due
+        and not _probe_last_run_on_record(history, job, machine, logs, last)
+    )
+    return build_outcome(
+        last, last_good_time, is_up_to_date=is_up_to_date, may_be_outdated=may_be_outdated
+    )
 
 
 def _probe_last_run_on_record(

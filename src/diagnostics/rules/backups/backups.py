@@ -250,10 +250,10 @@ def _summarize_outcomes(
 
 def _describe_backup_state(outcome: BackupOutcome | None, is_node_offline: bool) -> str:
     """Say why a machine lacks a current backup, to follow a count. Returns "" if it has one."""
-    if not outcome:
-        return "on an offline node" if is_node_offline else "with no known result"
-    if outcome.is_up_to_date:
+    if outcome and outcome.is_up_to_date:
         return ""
+    if not outcome or outcome.may_be_outdated:
+        return "on an offline node" if is_node_offline else "with no known result"
     if outcome.is_problem:
         return "missed" if outcome.was_missed else "failed"
     return "not backed up yet"
