@@ -182,9 +182,11 @@ def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
 
 
 def _has_failed_job_during(scope: TimelineScope, group: EntryGroup) -> bool:
+    user = group[0].user or ROOT_USER  # a scheduled backup has no user, and runs as root
     return any(
-        job.failed and job.user == group[0].user and job.overlaps(group[0].time, group[-1].time)
-        for job in list_backup_jobs(scope.history, group[0].node)
+        job.failed and job.user == user and job.overlaps(group[0].time, group[-1].time)
+        for node in scope.nodes
+        for job in list_backup_jobs(scope.history, node)
     )
 
 
