@@ -77,7 +77,10 @@ def fetch_timeline(
     groups, unlisted = _fetch_groups(scope, logs, limit)
     entries = [entry for group in groups for entry in group]
     backup_notes = _mark_latest_backup(scope, logs, groups)
-    events = _build_events(NameFormatter(scope, MachineNames(scope, entries, logs)), groups)
+    names = MachineNames(scope, entries, logs)
+    for entry in entries:
+        entry.machine_name = names.format(entry.vm_id, entry) if entry.vm_id else ""
+    events = _build_events(NameFormatter(scope, names), groups)
     oldest_time = start if is_period else min((event.time for event in events), default=end)
     notes = [
         *_describe_omissions(scope, unlisted),

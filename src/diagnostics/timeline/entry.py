@@ -65,6 +65,8 @@ class Entry:
         has_failed_runs: The same backup job has failed, or had a failed thaw, since this run began.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
+        machine_name: How the timeline names the machine. An ID can have several names if tasks are
+            missing, because it may have been reused.
         window: The bounds of `time`, if that is an estimate.
         outage: The outage that a NODE_LOSS began.
         listed_after: The start of the last task that must be listed before this entry.
@@ -99,6 +101,7 @@ class Entry:
     has_failed_runs: bool = False
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
+    machine_name: str = ""
     window: StopWindow | None = None
     outage: Outage | None = None
     listed_after: int = 0

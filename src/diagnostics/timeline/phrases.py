@@ -97,7 +97,10 @@ def format_migration_route(migrations: list[Entry]) -> str:
 
 def format_repetitions(group: EntryGroup) -> str:
     """Say how often an action was repeated. Example: " 4 times, once an hour"."""
-    subjects = {(entry.subject, entry.details.new_vm_id, entry.details.item) for entry in group}
+    subjects = {
+        (entry.subject, entry.machine_name, entry.details.new_vm_id, entry.details.item)
+        for entry in group
+    }
     if len(subjects) == len(group):
         return ""
     count = format_count(len(group), group)
