@@ -429,10 +429,11 @@ def _explain_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str
     """
     history = scope.history
     reader = scope.reader
-    nodes = [node for node in scope.nodes if history.find_start_of_record([node]) > scope.start]
+    candidates = sorted(reader.nodes) if scope.may_have_arrived_unseen else scope.nodes
+    nodes = [node for node in candidates if history.find_start_of_record([node]) > scope.start]
     if not nodes:
         return []
-    start = scope.record_start
+    start = history.find_start_of_record(nodes)
     limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
     note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
     if oldest_time < start:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain
 
-from ...cluster.history.lifetimes import MIGRATION_TYPES, Lifetime, list_lifetimes
+from ...cluster.history.lifetimes import MIGRATION_TYPES, Lifetime, get_lifetime, list_lifetimes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...cluster.tasks.task_types import Operation
@@ -73,6 +73,22 @@ class TimelineScope:
         """
         has_migrated = any(task.type in MIGRATION_TYPES for task in self.machine_tasks)
         return has_migrated or any(machine.managed for machine in self.selected_machines)
+
+    @cached_property
+    def may_have_arrived_unseen(self) -> bool:
+        """Whether a selected machine may have come from any other node during the period.
+
+        An offline migration leaves a task only on the node that the machine has left.
+        """
+        return bool(self.start) and not all(map(self._has_known_start, self.selected_machines))
+
+    def _has_known_start(self, machine: Machine) -> bool:
+        """Whether a machine's creation is on record, or it was on its node before the period."""
+        lifetime = get_lifetime(self.history, machine)
+        first = lifetime.first_task
+        has_earlier_task = first and first.start_time <= self.start
+        has_run_throughout = self.reader.now - (machine.uptime or 0) <= self.start
+        return bool(lifetime.arrival or has_earlier_task or has_run_throughout)
 
     @cached_property
     def lifetimes(self) -> dict[int, list[Lifetime]]:
