@@ -134,16 +134,22 @@ def check_node_usage(case: Case) -> Iterator[Fault]:
 
 
 def check_longest_gaps(case: Case) -> Iterator[Fault]:
-    """A row can lack up to half of its time, so each edge of a gap can be off by a step."""
+    """A row can lack up to half of its time, so each edge of a gap can be off by a step.
+
+    A node's last row is not written before its next update, so no response has that row's data.
+    """
     for row in case.get_list("nodes"):
         if not (text := (row.get("usage") or {}).get("longest_gap")):
             continue
         times = case.parse_times(text)
         start = case.period.start if phrases.GAP_FROM_START.search(text) else times[0]
         end = case.period.end if phrases.GAP_TO_END.search(text) else times[-1]
-        stated, margin = Span(start, end), case.find_step(case.period.start) + MINUTE
+        step = case.find_step(case.period.start)
+        stated, margin = Span(start, end), step + MINUTE
         statement = f"{row['node']}: longest gap {text}"
-        if any(part.seconds > margin for part in _list_measured(case, row["node"], stated)):
+        last_update = max(s.end for s in case.api.list_segments(row["node"]) if s.values)
+        written = Span(start, min(end, last_update - last_update % step))
+        if any(part.seconds > margin for part in _list_measured(case, row["node"], written)):
             yield Fault("the node has data in that time", statement, stated)
         gaps = (Span(s.start, s.end) for s in case.api.list_segments(row["node"]) if not s.values)
         if max(map(case.period.overlap, gaps)) > stated.seconds + 2 * margin:
