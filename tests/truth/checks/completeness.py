@@ -139,6 +139,18 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
             yield _omit(fact, "No events" if phrases.NO_EVENTS.search(text) else "(the timeline)")
 
 
+def _ran_again_before(stop: Fact, period: Span) -> bool:
+    """Whether a guest's downtime was over when a period began, even if its node's was not."""
+    return any(stop.span.start < run.start < period.start for run in stop.guest.runs)
+
+
+def _is_end_of_unseen_run(case: Case, stop: Fact) -> bool:
+    """Whether neither an RRD row nor HA can show that a guest still ran when its node crashed."""
+    time = stop.span.start
+    began = max(run.start for run in stop.guest.runs if run.start <= time)
+    return not stop.guest.ha_state and time - began < case.find_step_of_stops(case.period.start) / 2
+
+
 def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
     """Check that a list of the machines that went down with a node has those that HA recovered."""
     if case.is_impaired or case.selected or not case.period:
@@ -149,7 +161,9 @@ def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
     times = {fact.span.start for fact in stops if _is_listed(case, lists, fact)}
     for fact in stops:
         is_due = fact.span.start in times and fact.guest.exists and case.sees_all_tasks(0)
-        if is_due and not _is_listed(case, claims, fact):
+        if not is_due or _ran_again_before(fact, case.period) or _is_end_of_unseen_run(case, fact):
+            continue
+        if not _is_listed(case, claims, fact):
             yield _omit(fact, "(the machines that went down with the node)")
 
 
