@@ -34,6 +34,7 @@ CHECKS = (
     backups.check_backup_fields,
     backups.check_backup_sentences,
     backups.check_machine_tallies,
+    backups.check_old_backups,
     backups.check_backup_sizes,
     backups.check_failed_runs,
     backups.check_failed_backups_are_reported,

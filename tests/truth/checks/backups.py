@@ -153,6 +153,21 @@ def check_machine_tallies(case: Case) -> Iterator[Fault]:
                 yield Fault(f"the last backup of {counts[0]} machines failed", text, span)
 
 
+def check_old_backups(case: Case) -> Iterator[Fault]:
+    """Check "The last known backup was made on 2027-01-28, and 2 of 3 machines have none"."""
+    guests = case.history.list_guests()
+    for text in case.sentences:
+        if not (stated := phrases.OLD_BACKUPS.search(text)):
+            continue
+        for date in phrases.DATE.findall(stated["dates"]):
+            day = case.parse_span(f"{date} 00:00 to 23:59")
+            if not any(_was_backed_up(case, guest, day) for guest in guests):
+                yield Fault(f"no machine had a good backup on {date}", text, day)
+        count = sum(not _list_recorded_backups(case, guest) for guest in guests)
+        if stated["source"] == "on record" and int(stated["others"]) > count:
+            yield Fault(f"{count} machines have no backup on record", text, case.last_day)
+
+
 def check_backup_sizes(case: Case) -> Iterator[Fault]:
     """Check that the total has one archive of each machine that it counts, and of no other."""
     for text in case.sentences:

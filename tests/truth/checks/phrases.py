@@ -166,6 +166,11 @@ BACKUP_SIZES = re.compile(
 NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in the latest logs")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")
 KNOWN_OLDER_BACKUP = re.compile(r"A backup (?:under the ID )?of .* was made [^.]*")
+OLD_BACKUPS = re.compile(
+    r"The last known backups? w\w+ made (?P<dates>[^(]*)\([^)]*\)"
+    r"(?:, and (?P<others>\d+) of \d+ machines? ha\w+ none (?P<source>[^.]*))?"
+)
+DATE = re.compile(r"\d{4}-\d\d-\d\d")
 JOB_WITHOUT_BACKUPS = re.compile(r"Backup job \S+ was due .* none of its machines has a known[^.]*")
 LISTED_RUNS = re.compile(r"(?<=in these runs: ).*")
 RUN_SEPARATOR = re.compile(r", (?!pve)")
@@ -208,7 +213,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
-    *(LONGEST_GAP, BACKUP_SIZES),
+    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS),
     r"Also running then, and destroyed since",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
