@@ -77,7 +77,10 @@ def fetch_timeline(
     groups, unlisted = _fetch_groups(scope, logs, limit)
     entries = [entry for group in groups for entry in group]
     backup_notes = _mark_latest_backup(scope, logs, groups)
-    events = _build_events(NameFormatter(scope, MachineNames(scope, entries, logs)), groups)
+    names = MachineNames(scope, entries, logs)
+    for entry in entries:
+        entry.machine_name = names.format(entry.vm_id, entry) if entry.vm_id else ""
+    events = _build_events(NameFormatter(scope, names), groups)
     oldest_time = start if is_period else min((event.time for event in events), default=end)
     notes = [
         *_describe_omissions(scope, unlisted),
@@ -182,9 +185,11 @@ def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
 
 
 def _has_failed_job_during(scope: TimelineScope, group: EntryGroup) -> bool:
+    user = group[0].user or ROOT_USER  # a scheduled backup has no user, and runs as root
     return any(
-        job.failed and job.user == group[0].user and job.overlaps(group[0].time, group[-1].time)
-        for job in list_backup_jobs(scope.history, group[0].node)
+        job.failed and job.user == user and job.overlaps(group[0].time, group[-1].time)
+        for node in scope.nodes
+        for job in list_backup_jobs(scope.history, node)
     )
 
 
@@ -424,10 +429,11 @@ def _explain_missing_tasks(scope: TimelineScope, oldest_time: float) -> list[str
     """
     history = scope.history
     reader = scope.reader
-    nodes = [node for node in scope.nodes if history.find_start_of_record([node]) > scope.start]
+    candidates = sorted(reader.nodes) if scope.may_have_arrived_unseen else scope.nodes
+    nodes = [node for node in candidates if history.find_start_of_record([node]) > scope.start]
     if not nodes:
         return []
-    start = scope.record_start
+    start = history.find_start_of_record(nodes)
     limit = f" before {reader.fetch_time_formatter().format(start)}" if start < reader.now else ""
     note = f"The task history of {join_truncated(nodes)} is incomplete{limit}."
     if oldest_time < start:
