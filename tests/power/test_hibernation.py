@@ -116,4 +116,4 @@ def test_a_vm_that_a_task_has_stopped_is_not_listed_as_hibernated(ask, task_type
     stop = [FAILED_RESUME, add_task_at(-HOUR, task_type, 100)] if task_type else []
     text = ask(*HIBERNATED, *stop, tool="list_machines", name="100").text
     assert ("locked as hibernated" in text) is (task_type is None)
-    assert ("may be outdated, even after qm unlock" in text) is (task_type is not None)
+    assert ("may be outdated, even if unlocked" in text) is (task_type is not None)

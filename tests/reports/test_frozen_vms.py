@@ -247,7 +247,7 @@ def test_a_malformed_status_hides_no_other_vm(ask):
 
 @pytest.mark.parametrize("arguments", [{}, {"node": "pve"}], ids=str)
 def test_a_long_list_says_that_details_would_find_a_frozen_vm(monkeypatch, arguments):
-    hint = "to check whether any VMs have frozen or have full file systems"
+    hint = "checks whether any VMs have frozen or have full file systems"
     call = {"state": "frozen-vms/eleven-machines", "tool": "list_machines", **arguments}
     answer = replay_state(monkeypatch, **call)
     assert hint in answer.text

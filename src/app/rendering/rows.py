@@ -234,7 +234,7 @@ def _format_details_column(machine: Machine) -> str:
     if machine.lock_without_task:
         lock = f"{lock} but no task is running"
         if machine.lock == "suspended":
-            lock += ", and a start loads saved memory that may be outdated, even after qm unlock"
+            lock += ", and a start loads saved memory that may be outdated, even if unlocked"
     elif machine.status == "stopped" and machine.lock == "suspended":
         lock = "locked as hibernated, a start loads its saved memory"
     task = None

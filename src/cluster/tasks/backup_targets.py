@@ -39,3 +39,8 @@ LOCAL_AS_DEFAULT = (LOCAL_TARGET, DEFAULT_TARGET)  # two names of one target
 
 def parse_directory(dumpdir: str) -> Target:
     return Target(TargetKind.DIRECTORY, posixpath.normpath(posixpath.join("/", dumpdir)))
+
+
+def resolve_target(target: Target) -> Target:
+    """Return a directory under its absolute path, by which other logs name it."""
+    return parse_directory(target.name) if target.kind is TargetKind.DIRECTORY else target

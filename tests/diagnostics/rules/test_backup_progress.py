@@ -46,7 +46,7 @@ def test_a_running_backup_has_its_machine_and_last_progress_line(monkeypatch, wa
 def test_without_a_time_zone_a_wait_hides_the_age_of_the_progress(monkeypatch, waited):
     text = run_scenario(build_running_backup(waited, knows_zone=False), monkeypatch)[0].text
     assert PROGRESS in text
-    assert ("of unknown age" in text) is bool(waited)
+    assert ("line, of unknown age" in text) is bool(waited)
 
 
 def add_running_backup(*lines, **fields):

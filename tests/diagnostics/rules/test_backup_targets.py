@@ -241,6 +241,13 @@ def test_a_failed_hook_stays_until_it_has_run_for_the_same_guests(call, options,
     assert sum("job-end" in warning for warning in list_warnings(answer)) == 1
 
 
+@pytest.mark.parametrize("arguments", [{}, LOOKUP], ids=str)
+def test_a_repeated_job_needs_no_log_of_another_nodes_guest(call, arguments):
+    repetition = run_now(100, 101, 102, command="100 101 102 300")
+    answer = call(stop_job("100 101 300"), repetition, **arguments)
+    assert "WARNING" not in answer.text
+
+
 LOCKED = "VM is locked (snapshot)"
 
 
@@ -304,6 +311,15 @@ def test_a_job_with_a_relative_directory_has_its_backups(call):
         add_backup_task(LAST_NIGHT, 100, options="100 --dumpdir a"),
     )
     assert 'was backed up to directory "/a"' in answer.text
+    assert not list_warnings(answer)
+
+
+def test_a_backup_to_the_absolute_path_repairs_a_job_with_a_relative_one(call):
+    answer = call(
+        partial(add_job_without_storage, dumpdir="a"),
+        add_backup_task(LAST_NIGHT, 100, options="100 --dumpdir a", _100=LOCKED),
+        add_backup_task(LAST_NIGHT + HOUR, 100, options="100 --dumpdir /a", by="user"),
+    )
     assert not list_warnings(answer)
 
 

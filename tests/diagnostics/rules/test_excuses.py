@@ -200,4 +200,4 @@ def test_a_warning_allows_for_a_later_short_run(ask):
 
 
 def test_a_long_list_points_to_the_overview(ask):
-    assert "tells which stopped machines should be running" in ask(tool="list_machines").text
+    assert "such as stopped machines that should be running" in ask(tool="list_machines").text

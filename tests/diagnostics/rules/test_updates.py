@@ -157,12 +157,12 @@ def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
     cluster.start(monkeypatch)
     client = new_client()
     for _ in range(2):
-        assert "lists on pve1, pve2, pve3, whose" in " ".join(client.get_overview().good_news)
+        assert "no updates on pve1, pve2, pve3 (" in " ".join(client.get_overview().good_news)
     cluster.clock.sleep(120)
     refresh = add_finished_task("aptupdate", "", -1)
     cluster.change_to(healthy_recording(refresh, use_health_recording("updates", "updates wait")))
     overview = client.get_overview()
-    assert "lists on pve2, pve3, whose" in " ".join(overview.good_news)
+    assert "no updates on pve2, pve3 (" in " ".join(overview.good_news)
     assert overview.not_seen[0].startswith("the latest updates on pve1: ")
     assert "Updates are available on pve1" in " ".join(client.get_overview().attention)
 

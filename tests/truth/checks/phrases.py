@@ -101,7 +101,7 @@ HEDGE = re.compile(
 )
 
 GUEST = re.compile(r"\b(?P<noun>VM|CT|machine) (?P<id>\d{3})(?: \((?P<name>[a-z]+-\d\d)\))?")
-UNNAMED_GUESTS = re.compile(r"\d+ machines")
+UNNAMED_GUESTS = re.compile(r"\d+ machines|backed up 1 machine")
 NODE = re.compile(r"pve\d")
 PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
 PLACE_OF_FAILURE = re.compile(rf"(?:failed on|from(?= .* to pve.* failed)) {_NODES}")

@@ -30,6 +30,7 @@ from ....cluster.tasks.backup_targets import (
     UNKNOWN_TARGET,
     Target,
     TargetKind,
+    resolve_target,
 )
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
@@ -238,7 +239,7 @@ def find_failed_outcomes(
         last_good = find_last_good_backup(get_backup_results(machine_logs, machine.vm_id))
         cutoff = min(since, last_good.end_time) if with_unresolved else since
         for target in sorted({log.target for log in machine_logs}):
-            results = get_backup_results(machine_logs, machine.vm_id, target)
+            results = get_backup_results(machine_logs, machine.vm_id, resolve_target(target))
             # A backup that failed before it logged its target is superseded by any later one.
             is_current = target != UNKNOWN_TARGET or not machine_logs[0].targets
             if is_current and results[0].error and results[0].end_time >= cutoff:
@@ -335,12 +336,17 @@ def _was_repeated(
     ]
     named = [machine for machine in machines if command_names_machine(log, machine)]
     return bool(named) and all(
-        any(_has_reached(history, later, machine) for later in complete) for machine in named
+        any(_has_taken_over(history, later, log, machine) for later in complete)
+        for machine in named
     )
 
 
-def _has_reached(history: TaskHistory, log: BackupLog, machine: Machine) -> bool:
+def _has_taken_over(
+    history: TaskHistory, later: BackupLog, failed: BackupLog, machine: Machine
+) -> bool:
     """Every node logs all IDs of a job, but backs up only its own machines."""
-    return command_names_machine(log, machine) and was_on_node_at(
-        history, machine, log.task.node, log.task.start_time
+    was_due, was_reached = (
+        was_on_node_at(history, machine, log.task.node, log.task.start_time)
+        for log in (failed, later)
     )
+    return command_names_machine(later, machine) and (was_reached or not was_due)
