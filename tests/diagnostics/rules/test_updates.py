@@ -118,7 +118,7 @@ def test_a_node_whose_updates_are_unknown_is_not_called_up_to_date(ask, override
 def test_pending_updates_say_that_other_packages_were_not_checked(ask):
     text = ask(use_health_recording("updates", "updates wait")).text
     assert "Updates page. Only Proxmox's own packages were checked" in text
-    assert "no newer" not in text
+    assert "show no updates" not in text
 
 
 def set_package(name, installed, available):
