@@ -41,6 +41,9 @@ TASK_TYPES = (
 )
 NODE_TASK_TYPES = ("vzdump", "aptupdate")  # tasks without a machine id
 BACKUP_STATES = ("all machines", "listed IDs", "stop mode", "failed")
+# It has no room for the next backup, so that the whole check runs.
+BACKUP_STORAGE = {"type": "nfs", "content": "backup", "shared": 1, "active": 1, "enabled": 1}
+BACKUP_STORAGE |= {"total": 100 << 30, "avail": 4 << 30, "volumes": {"data": {"size": 96 << 30}}}
 HA_STATES = ("no rules", "one rule per node")
 NOW = int(time.time())
 LAST_BACKUP = NOW - TASK_INTERVAL  # the newest task of each node
@@ -102,6 +105,16 @@ def build_backup_responses(backups: str, machines: int) -> dict[str, Any]:
     else:
         job["all"] = 1
     return {"/cluster/backup": [job | {"mode": "stop" if backups == "stop mode" else "snapshot"}]}
+
+
+def build_backup_storage_rows() -> list[dict[str, int]]:
+    """Return RRD data in which the backup storage had room until the last backup."""
+    total = BACKUP_STORAGE["total"]
+    used = total - BACKUP_STORAGE["avail"]
+    return [
+        {"time": time, "used": used - (5 << 30) * (time <= LAST_BACKUP), "total": total}
+        for time in range(NOW - 7 * DAY, NOW, TASK_INTERVAL // 3)
+    ]
 
 
 def build_job_responses(count: int, machines: int) -> dict[str, Any]:
@@ -202,6 +215,10 @@ def build_cluster(
     }
 
     responses = build_backup_responses(backups, machines) if backups else {}
+    if backups:
+        pve.storages["nas"] = BACKUP_STORAGE
+        rows = build_backup_storage_rows()
+        responses |= {f"/nodes/{node}/storage/nas/rrddata": rows for node in pve.nodes}
     responses |= build_storage_responses(storages) if storages else {}
     responses |= build_job_responses(jobs, machines) if jobs else {}
     responses |= build_ha_responses(vm_ids_by_node) if ha == "one rule per node" else {}
