@@ -8,7 +8,6 @@ An offline node's logs cannot be read, so a guest that has left that node has no
 its next one on another node.
 """
 
-import math
 from collections.abc import Collection, Container, Iterable
 from operator import attrgetter
 
@@ -280,19 +279,20 @@ def find_start_of_backup_record(
     )
     may_have_left |= not get_backup_results(logs, machine.vm_id)
     nodes = _list_nodes(history, machine, since)
-    if _probe_in_any_job(history.reader, machine):
+    may_be_anywhere = machine.managed and not machine.runs
+    if (may_be_anywhere or may_have_left) and _probe_in_any_job(history.reader, machine):
         nodes.update(
             node
             for node in history.reader.nodes
-            if (machine.managed and not machine.runs)
-            or (may_have_left and history.find_start_of_record([node]) > since)
+            if may_be_anywhere or history.find_start_of_record([node]) > since
         )
     if history.is_hidden or not nodes <= history.indexes.keys():
         return None
     logs_by_task = {log.task: log for log in logs}
     start = history.find_start_of_record(nodes)
+    # This runs for each machine and task, so it avoids the cost of calling `Task.overlaps`.
     for task in list_backup_tasks(history, machine):
-        if task in unrelated or not task.overlaps(since, math.inf):
+        if 0 < task.end_time < since or task in unrelated:
             continue
         if task not in logs_by_task:  # the search ended before it got this far
             start = max(start, task.end_time)
