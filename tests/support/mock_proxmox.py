@@ -39,6 +39,7 @@ only some of them: it also requests many optional details.
 from collections import Counter
 from functools import partial
 from itertools import count
+from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 from proxmoxer import ResourceException
@@ -159,7 +160,9 @@ class MockProxmox:
         return MagicMock(side_effect=self._open_resource)
 
     def _open_resource(self, path):
-        return MagicMock(get=partial(self._respond, "GET", path), post=partial(self._post, path))
+        return SimpleNamespace(
+            get=partial(self._respond, "GET", path), post=partial(self._post, path)
+        )
 
     def _post(self, path, **params):
         self.posts.append(path)

@@ -4,7 +4,6 @@ Requests and sleeps advance the clock by their duration without really waiting, 
 always gives exactly the same answer.
 """
 
-import json
 import re
 from concurrent.futures import ALL_COMPLETED, Future
 from enum import Enum
@@ -18,6 +17,7 @@ import pytest
 import requests
 from proxmoxer.backends.https import ProxmoxHttpSession
 from proxmoxer.core import ProxmoxResource
+from pydantic_core import from_json, to_json  # the json module takes up to three times as long
 from requests.adapters import HTTPAdapter
 
 from tests.support import healthy
@@ -53,17 +53,17 @@ class Body(bytes):
 class ReplayedResponse(requests.Response):
     """A response without a cookie jar, and with a known encoding, which need not be guessed."""
 
-    def __init__(self, status: int, reason: str | None, body: str) -> None:
+    def __init__(self, status: int, reason: str | None, body: bytes) -> None:
         self.status_code = status
         self.reason = reason
         self.headers = {}
         self.encoding = "utf-8"
-        self._content = Body(body.encode())
+        self._content = Body(body)
 
 
 def load_recording(name: str) -> Row:
     """Load tests/recordings/NAME.json."""
-    return json.loads((RECORDINGS / f"{name}.json").read_text())
+    return from_json((RECORDINGS / f"{name}.json").read_bytes())
 
 
 class Clock:
@@ -311,8 +311,8 @@ class Replay:
             rows = data if type(data) is list else [data]
             rows = [_advance_uptime(row, int(age), stale_nodes) for row in rows]
             body = {"data": rows if type(data) is list else rows[0]}
-        text = "" if body is None else json.dumps(body, check_circular=False)
-        return ReplayedResponse(entry["status"], entry.get("reason"), text)
+        content = b"" if body is None else to_json(body)
+        return ReplayedResponse(entry["status"], entry.get("reason"), content)
 
 
 def _select_storages(entry: Row, content_pattern: str) -> Row:
@@ -355,7 +355,7 @@ def _infer_start_time(recorded: Row) -> int:
     """
     if started := str((recorded.get("post") or {}).get("data")).split(":")[4:5]:  # from the UPID
         return int(started[0], 16)
-    times = re.findall(r'"(?:start|end)time": (\d+)', json.dumps(recorded["before"]))
+    times = re.findall(rb'"(?:start|end)time":(\d+)', to_json(recorded["before"]))
     return max(map(int, times), default=0)
 
 

@@ -51,5 +51,5 @@ class HistoryReplay(Replay):
 
     def _build_response(self, entry: Row, age: float, path: str) -> requests.Response:
         if "json" in entry:
-            return ReplayedResponse(entry["status"], None, f'{{"data":{entry["json"]}}}')
+            return ReplayedResponse(entry["status"], None, f'{{"data":{entry["json"]}}}'.encode())
         return super()._build_response(entry, age, path)
