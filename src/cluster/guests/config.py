@@ -384,7 +384,7 @@ def is_bind_mount(option: str, source: str) -> bool:
 def _parse_bind_mounts(config: Row, lxc_mounts: list[Device]) -> list[BindMount]:
     """Return a container's mounts of a host path, even those marked as shared."""
     mounts = []
-    for option in sorted(config):
+    for option in sorted(key for key in config if key.startswith("mp")):
         properties = _parse_properties(config[option])
         source = properties.get("") or properties.get("volume", "")
         if is_bind_mount(option, source):

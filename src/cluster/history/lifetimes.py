@@ -67,10 +67,10 @@ class Lifetime:
         """The first task that proves that the machine existed."""
         return next(filter(_proves_existence, self.tasks), None)
 
-    @property
+    @cached_property
     def kind(self) -> str | None:
         """The guest type, qemu or lxc, if the tasks agree. They differ after an unseen reuse."""
-        kinds = {task.guest_type for task in self.tasks if task.guest_type}
+        kinds = {task.guest_type for task in self.tasks} - {None}
         return kinds.pop() if len(kinds) == 1 else None
 
     @cached_property
