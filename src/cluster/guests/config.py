@@ -315,7 +315,7 @@ def parse_config(config: Row) -> GuestConfig:
         has_cpu_in_args=_has_cpu_in_args(config),
         cpu_limit=parse_number(config.get("cpulimit")) or 0,
         has_kvm_disabled=parse_int(config.get("kvm")) == 0,
-        bind_mounts=_parse_bind_mounts(config, lxc_mounts),
+        bind_mounts=_parse_bind_mounts(resources, lxc_mounts),
         has_mount_points=any(resource.prefix == "mp" for resource in resources),
         device_options={r.name: r.option for r in resources if r.prefix == "dev"},
         ostype=sanitize(config.get("ostype") or "", MAX_VALUE_CHARS),
@@ -381,14 +381,13 @@ def is_bind_mount(option: str, source: str) -> bool:
     return is_directory and bool(re.fullmatch(r"mp\d+", option))
 
 
-def _parse_bind_mounts(config: Row, lxc_mounts: list[Device]) -> list[BindMount]:
+def _parse_bind_mounts(resources: list[_Resource], lxc_mounts: list[Device]) -> list[BindMount]:
     """Return a container's mounts of a host path, even those marked as shared."""
     mounts = []
-    for option in sorted(key for key in config if key.startswith("mp")):
-        properties = _parse_properties(config[option])
-        source = properties.get("") or properties.get("volume", "")
-        if is_bind_mount(option, source):
-            mounts.append(BindMount(option, source))
+    for resource in resources:
+        source = resource.properties.get("") or resource.properties.get("volume", "")
+        if is_bind_mount(resource.option, source):
+            mounts.append(BindMount(resource.option, source))
     directories = (mount for mount in lxc_mounts if mount.kind is DeviceKind.DIRECTORY)
     return mounts + [BindMount(LXC_MOUNT_OPTION, directory.name) for directory in directories]
 
