@@ -13,6 +13,7 @@ from tests.support.process import ROOT
 from tests.tools import bundle, constraints
 from tests.tools.constraints import (
     FIRST_UNTESTED_PYTHON,
+    OLDEST_PYTHON,
     ON_TESTED_PYTHON,
     PYPROJECT,
     SERVER_CONSTRAINTS,
@@ -87,7 +88,7 @@ def test_the_plain_dependencies_are_only_the_four_and_the_bounds_are_an_extra():
     assert dynamic["optional-dependencies"] == {"tested": {"file": ["src/constraints.txt"]}}
 
 
-@pytest.mark.parametrize("python", ["3.11", FIRST_UNTESTED_PYTHON])
+@pytest.mark.parametrize("python", [OLDEST_PYTHON, FIRST_UNTESTED_PYTHON])
 @pytest.mark.parametrize("system", ["win32", "darwin", "linux"])
 def test_the_extra_adds_a_time_zone_database_only_on_windows(system, python):
     lines = select_applicable(SERVER_BOUNDS, python_version=python, sys_platform=system)
@@ -107,7 +108,7 @@ def test_the_extra_adds_a_time_zone_database_only_on_windows(system, python):
 def test_cryptography_is_held_back_only_where_it_has_no_wheel(system, machine, has_wheel):
     lines = [line for line in SERVER_BOUNDS if parse_name(line) == "cryptography"]
     bounds = select_applicable(
-        lines, python_version="3.11", sys_platform=system, platform_machine=machine
+        lines, python_version=OLDEST_PYTHON, sys_platform=system, platform_machine=machine
     )
     assert all("51.0.1" in Requirement(bound).specifier for bound in bounds) == has_wheel
 

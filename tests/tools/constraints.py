@@ -14,7 +14,7 @@ from packaging.utils import canonicalize_name
 
 from tests.tools.install import PROJECT
 
-OLDEST_PYTHON = "3.11"
+OLDEST_PYTHON = "3.15"
 FIRST_UNTESTED_PYTHON = "3.16"
 ON_TESTED_PYTHON = f"python_version < '{FIRST_UNTESTED_PYTHON}'"
 # requests talks to Proxmox with these packages, so their fixes must not wait for a renewal.
