@@ -61,7 +61,7 @@ def load_ca(value: str) -> str:
         raise ValueError(
             f"The file encoded in PROXMOX_VERIFY_SSL {error}. {SAVE_AS_UTF8}"
         ) from None
-    except (OSError, ValueError):  # email programs wrap the long line
+    except OSError, ValueError:  # email programs wrap the long line
         raise ValueError(
             "PROXMOX_VERIFY_SSL contains an incomplete or damaged certificate. Copy the whole "
             "certificate again, and keep it on one line."

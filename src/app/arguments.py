@@ -10,7 +10,7 @@ import re
 import sys
 from functools import partial
 from inspect import getdoc
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from mcp.server import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
@@ -24,7 +24,9 @@ from ..text.identifiers import IDENTIFIER_FORMATS, MAX_TEXT_CHARS
 from ..text.sanitize import sanitize
 from .log_handler import NonBlockingHandler, enable_audit_log
 
-Schema = dict[str, Any]
+type Schema = dict[str, Any]
+
+# The parameters are not `type` aliases, whose descriptions and validation would be lost.
 OptionalText = str | SkipJsonSchema[None]  # the schema has only the string, and thus no union
 
 VmId = Annotated[int, Field(description="The machine's ID (VMID), such as 100")]
@@ -155,6 +157,7 @@ class StrictServer(MCPServer[Any]):
 
     shows_notes = False  # set by the flag --notes
 
+    @override
     def run(self, *args: Any, **kwargs: Any) -> None:
         """Run the server, with the audit log on stderr unless the program has set up logging.
 
@@ -167,6 +170,7 @@ class StrictServer(MCPServer[Any]):
         atexit.register(close_all)
         super().run(*args, **kwargs)
 
+    @override
     async def list_tools(self) -> Any:
         tools = await super().list_tools()
         for tool in tools:
@@ -180,6 +184,7 @@ class StrictServer(MCPServer[Any]):
                 tool.input_schema["additionalProperties"] = False
         return tools
 
+    @override
     async def call_tool(self, name: str, arguments: Any, context: Any = None) -> Any:
         schemas = {tool.name: tool.input_schema for tool in await super().list_tools()}
         if name not in schemas:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from logging.handlers import QueueHandler
 from queue import Full, Queue
 from threading import Thread
-from typing import TextIO
+from typing import TextIO, override
 
 MAX_WAITING_LINES = 10_000
 FLUSH_TIMEOUT = 0.5  # seconds
@@ -35,10 +35,12 @@ class NonBlockingHandler(QueueHandler):
         # A blocked StreamHandler would hold its lock, for which logging waits at exit.
         Thread(target=self._process_queue, args=[_open_stderr()], daemon=True).start()
 
+    @override
     def enqueue(self, record: logging.LogRecord) -> None:
         with suppress(Full):  # logging would report it on the blocked stderr
             super().enqueue(record)
 
+    @override
     def flush(self) -> None:
         """Wait briefly for the queued lines. Python calls this at exit."""
         with self.queue.all_tasks_done:  # like Queue.join, which has no timeout

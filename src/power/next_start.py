@@ -26,7 +26,7 @@ from ..transport.storage_config import STORAGE_CONFIGS, is_configured_for
 from ..transport.values import parse_bool
 from .request import PowerRequest
 
-Cause = tuple[str, str]  # what is wrong, and how to fix it
+type Cause = tuple[str, str]  # what is wrong, and how to fix it
 
 
 def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> None:

@@ -100,7 +100,7 @@ class PowerCall:
         """
         return bool(self._sent_request and not (self._was_undone and self._sent_request.task))
 
-    def _notice_sender(self, sender: "PowerCall") -> None:
+    def _notice_sender(self, sender: PowerCall) -> None:
         self._overlapping.append(sender)
         if self._sent_request:  # only a forced stop is sent during another action
             self._sent_request.was_interrupted = True

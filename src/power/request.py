@@ -3,6 +3,7 @@
 from collections.abc import Collection
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
+from typing import override
 
 from ..cluster.backups.guest_names import fetch_names
 from ..cluster.nodes.ha_rules import INACTIVE_HA_STATES
@@ -123,6 +124,7 @@ class PowerRequest:
             message=message,
         )
 
+    @override
     def __str__(self) -> str:
         """Name the action and the machine. Example: forced stop of VM 100 (web) on pve1."""
         return f"{format_action(self.action)} of {self.before.label}"

@@ -50,7 +50,7 @@ def fetch_destroyed_machines(selection: Selection) -> Details:
         return Details()
     details = _fetch_history(selection, missing_ids[:MAX_MACHINES_WITH_FULL_HISTORY])
     # A failed clone has no task under the new ID, but the timeline finds it in the clone's log.
-    listed_ids = {vm_id for event in details.timeline for vm_id in event.vm_ids}
+    listed_ids = {*event.vm_ids for event in details.timeline}
     details.notes = [
         f"Machine {vm_id} was not found, but the history shows its tasks."
         for vm_id in missing_ids

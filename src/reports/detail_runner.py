@@ -40,7 +40,7 @@ from .storage_totals import fetch_storage_totals
 from .unused_disks import fetch_unused_disks
 from .usage import fetch_machine_usage
 
-Fetcher = Callable[[Selection], Details]
+type Fetcher = Callable[[Selection], Details]
 
 DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,

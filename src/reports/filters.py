@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from string import punctuation
+from typing import override
 
 from ..models import RUN_STATES, Machine, ProxmoxError
 from ..text.formatting import inflect, join_truncated
@@ -68,7 +69,7 @@ class Filters:
     def selects_stopped_machines(self) -> bool:
         return self.status == "stopped"
 
-    def choose_between_name_and_id(self, machines: Iterable[Machine]) -> "Filters":
+    def choose_between_name_and_id(self, machines: Iterable[Machine]) -> Filters:
         """Read a name such as vm101 as an ID, unless it matches the name of a machine."""
         match = TYPE_AND_ID.fullmatch(self.name or "")
         if not match or any(self.matches_name(machine.name) for machine in machines):
@@ -116,6 +117,7 @@ class Filters:
         pool = normalize_name(machine.pool)
         return wanted in ("", pool) or pool.startswith(f"{wanted}/")
 
+    @override
     def __str__(self) -> str:
         """Example: "status paused, name web"."""
         return ", ".join(f"{key} {value}" for key, value in vars(self).items() if value)
@@ -189,7 +191,7 @@ def suggest_alternatives(filters: Filters, machines: list[Machine]) -> list[str]
     """
     values_by_filter: dict[str, list[str | None]] = {
         "name": [machine.name for machine in machines],
-        "tag": [tag for machine in machines for tag in machine.tags],
+        "tag": [*machine.tags for machine in machines],
         "pool": [machine.pool for machine in machines],
     }
     notes = []

@@ -135,7 +135,7 @@ def build_not_checked_section(reader: ClusterReader) -> Section:
 
 def collect_notes(reader: ClusterReader, sections: Iterable[Section]) -> list[str]:
     """Return the `notes` of the structured content: the sections' lines, and what is unchecked."""
-    notes = [line for section in sections for line in section.lines]
+    notes = [*section.lines for section in sections]
     if gaps := format_not_checked(reader):
         notes.append(" ".join([f"Not checked: {'; '.join(gaps)}.", *_collect_advice(reader)]))
     return notes

@@ -97,7 +97,7 @@ class Details:
         """Record new values for fields of a machine, without modifying the machine."""
         self.fields[machine.vm_id].update(values)
 
-    def merge(self, other: "Details") -> None:
+    def merge(self, other: Details) -> None:
         """Append the lines of `other`, and add its new values for Machine fields."""
         for vm_id, values in other.fields.items():
             self.fields[vm_id].update(values)
@@ -169,7 +169,7 @@ class Selection:
         node = self.filters.whole_node
         return bool(node) and node not in self.reader.offline and not self.period
 
-    def with_details(self, details: Details) -> "Selection":
+    def with_details(self, details: Details) -> Selection:
         """Return a copy of the selection whose machines have the field values from `details`."""
         machines = [
             replace(machine, **values) if (values := details.fields.get(machine.vm_id)) else machine

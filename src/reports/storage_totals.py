@@ -51,7 +51,7 @@ class GuestDisk(NamedTuple):
     volume: Volume
 
 
-DisksByStorage = dict[tuple[str, str], list[GuestDisk]]  # by the names of the node and the storage
+type DisksByStorage = dict[tuple[str, str], list[GuestDisk]]  # by the names of node and storage
 
 COVERAGE_NOTE = (
     "These are sizes, and list_storage has the usage. Stopped guests and templates are counted, "
@@ -77,7 +77,7 @@ def fetch_storage_totals(selection: Selection) -> Details:
     for storage in storages:
         # HA can move a guest to a node that a shared storage excludes, and its disks stay there.
         nodes = shown_nodes | filtered_nodes if storage.shared else set(storage.nodes)
-        disks = [disk for node in nodes for disk in disks_by_storage[node, storage.storage]]
+        disks = [*disks_by_storage[node, storage.storage] for node in nodes]
         if nodes & filtered_nodes or not (disks or nodes & shown_nodes & incomplete_nodes):
             continue
         # The size 0 means that a container's volume has no limit.

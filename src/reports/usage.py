@@ -60,7 +60,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     reader = selection.reader
     history = selection.history
     machines = selection.without_templates
-    runs = [run for machine in machines for run in fetch_runs(history, machine)]
+    runs = [*fetch_runs(history, machine) for machine in machines]
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
     node = selection.filters.whole_node
     nodes = {node} if node else reader.nodes.keys() & hosts.union(m.node for m in machines)

@@ -2,12 +2,8 @@
 
 import re
 from collections.abc import Callable, Iterable, Sequence, Sized
-from typing import TypeVar
 
 from .times import DAY, HOUR, MINUTE
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 MAX_NAMES = 10
 SHOW_DAYS_FROM = 2 * DAY  # a shorter duration is shown in hours
@@ -89,7 +85,7 @@ def format_percent(fraction: float) -> str:
     return f"{99 if percent == 100 and fraction < 1 else percent}%"
 
 
-def group_by(items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group_by[T, K](items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     """Group items by a key, keeping their order, so that each group can become one line."""
     groups: dict[K, list[T]] = {}
     for item in items:

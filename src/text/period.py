@@ -144,7 +144,7 @@ def _parse_argument(name: str, text: str, now: float, zone: tzinfo, after: float
         timestamp = _parse_time(text, now, zone, after)
     except _InvalidTimeError as error:
         raise _InvalidTimeError(f"{subject} {error}") from None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise _InvalidTimeError(f"{subject} is not a valid date or time") from None
     if timestamp > now + CLOCK_TOLERANCE and not after:
         raise _InvalidTimeError(f"{subject} is in the future")

@@ -8,7 +8,7 @@ import socket
 from concurrent.futures import Future
 from contextlib import suppress
 from threading import Lock
-from typing import Any, cast
+from typing import Any, cast, override
 
 from urllib3 import HTTPSConnectionPool
 from urllib3.connection import HTTPSConnection
@@ -19,8 +19,8 @@ from .workers import WorkerPool
 
 MAX_LOOKUP_THREADS = 100  # each call after a pause can leave one hanging
 
-Target = tuple[str, int]  # a host and a port
-Lookup = Future[list[Any]]  # of getaddrinfo
+type Target = tuple[str, int]  # a host and a port
+type Lookup = Future[list[Any]]  # of getaddrinfo
 
 
 class AddressBook:
@@ -77,6 +77,7 @@ def create_pool_class(addresses: AddressBook) -> type[HTTPSConnectionPool]:
     """Return a class of connection pools whose sockets come from `addresses`."""
 
     class Connection(HTTPSConnection):
+        @override
         def _new_conn(self) -> socket.socket:
             try:
                 return addresses.connect((self._dns_host, self.port), cast(float, self.timeout))

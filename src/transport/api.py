@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import Future, wait
 from copy import copy
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import requests
 from proxmoxer import ResourceException  # type: ignore[import-untyped]
@@ -37,7 +37,6 @@ from .route import Route
 from .scheduler import Scheduler
 from .workers import WorkerPool
 
-T = TypeVar("T")
 log = logging.getLogger("mcp-proxmox")
 # A request to a hung node occupies a thread for 30 s, and sixty concurrent stops on that node send
 # 700 requests in that time. Requests to other nodes must not queue behind them.
@@ -81,30 +80,30 @@ class Api:
         """The current time on Proxmox's clock, in seconds since 1970."""
         return self._connection.now
 
-    def begin_call(self) -> "Api":
+    def begin_call(self) -> Api:
         """Return this Api for a new call, which after a pause looks the host's name up again."""
         self._connection.forget_addresses_if_idle()
         return self
 
-    def with_url(self, url: str) -> "Api":
+    def with_url(self, url: str) -> Api:
         """Return an Api for another URL in PROXMOX_URL, with the same connections and cache."""
         api = copy(self)
         api.url = url
         return api
 
-    def with_deadline(self, deadline: float) -> "Api":
+    def with_deadline(self, deadline: float) -> Api:
         """Return an Api for a call that uses several readers, and has to end by `deadline`."""
         api = copy(self)
         api.deadline = deadline
         return api
 
-    def with_cancellation(self, is_cancelled: Callable[[], bool] | None) -> "Api":
+    def with_cancellation(self, is_cancelled: Callable[[], bool] | None) -> Api:
         """Return an Api for a call that can be cancelled, or with None for one that cannot."""
         api = copy(self)
         api.is_cancelled = is_cancelled or (lambda: False)
         return api
 
-    def with_action_threads(self) -> "Api":
+    def with_action_threads(self) -> Api:
         """Return an Api for a power action, whose requests must not queue behind those of lists."""
         api = copy(self)
         api._threads = self._action_threads
@@ -136,7 +135,7 @@ class Api:
         start = partial(self._scheduler.submit, threads, endpoint, send, prepare)
         return self.cache.get_or_send_request(endpoint, self.url, start)
 
-    def _fetch(self, endpoint: Endpoint[T]) -> T:
+    def _fetch[T](self, endpoint: Endpoint[T]) -> T:
         try:
             data = self.get(endpoint.path)
         except ProxmoxError as error:
@@ -175,7 +174,7 @@ class Api:
         except ResponseTooLargeError:
             failure = build_too_large_error(url)
             failure.lost = method == "post"
-        except (requests.TooManyRedirects, InvalidJSONError):
+        except requests.TooManyRedirects, InvalidJSONError:
             failure = build_not_proxmox_error(url)
         except requests.RequestException as error:
             failure = error_from_exception(error, url, node, self.settings)
@@ -192,12 +191,12 @@ def build_timeout_error() -> ProxmoxError:
     return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
 
 
-def wait_for_all(requests: Collection[Future[T]], timeout: float) -> None:
+def wait_for_all[T](requests: Collection[Future[T]], timeout: float) -> None:
     """Wait a limited time for requests. Unlike `wait_for_result`, this cancels none of them."""
     wait(requests, timeout)
 
 
-def wait_for_result(request: Future[T], timeout: float) -> T | ProxmoxError:
+def wait_for_result[T](request: Future[T], timeout: float) -> T | ProxmoxError:
     """Wait for a request and return its result, or a ProxmoxError if it fails or times out."""
     if not request.done():  # most are, and `wait` is slow
         wait([request], max(timeout, 0))

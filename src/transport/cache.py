@@ -70,7 +70,7 @@ class _Entry:
     request: Request
     monotonic_start: float
     wall_clock_start: float
-    previous: "_Entry | None"  # the last answered entry that this one has replaced
+    previous: _Entry | None  # the last answered entry that this one has replaced
     duration: float = 0.0  # seconds that the request took; 0 until it has finished
 
     def record_duration(self, _: Future[Any]) -> None:
@@ -86,7 +86,7 @@ class _Entry:
         return max(time.monotonic() - self.monotonic_start, time.time() - self.wall_clock_start)
 
     @property
-    def last_answered(self) -> "_Entry | None":
+    def last_answered(self) -> _Entry | None:
         """This entry if it has a response, otherwise the previous one."""
         return self if is_answered(self.request.response) else self.previous
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from email.utils import parsedate_to_datetime
 from itertools import count
 from threading import Lock, Semaphore
-from typing import Any
+from typing import Any, override
 
 import requests
 from requests import PreparedRequest, Response
@@ -65,6 +65,7 @@ class Connection(HTTPAdapter):
         date = self.date  # read once, because another thread can replace it with ""
         return parsedate_to_datetime(date).timestamp() if date else time.time()
 
+    @override
     def send(self, request: PreparedRequest, **options: Any) -> Response:  # type: ignore[override]
         """Send a request if the allowlist permits it. Retry most GETs once if a connection breaks.
 
@@ -94,6 +95,7 @@ class Connection(HTTPAdapter):
             response.reason = parse_error_message(response)  # proxmoxer reports only the reason
         return response
 
+    @override
     def build_response(self, *args: Any) -> Response:
         response = super().build_response(*args)
         read_body(response)
@@ -122,13 +124,16 @@ class Connection(HTTPAdapter):
                 self._free_connections = Semaphore(INITIAL_CONNECTIONS)
             self._last_used = time.time()
 
+    @override
     def init_poolmanager(self, *args: Any, **options: Any) -> None:
         super().init_poolmanager(*args, **options, ssl_context=self._tls_context)
         self.poolmanager.pool_classes_by_scheme = {"https": create_pool_class(self._addresses)}
 
+    @override
     def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
         return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
 
+    @override
     def cert_verify(self, *_: Any) -> None:
         """Do nothing, so that HTTPAdapter does not add the public CAs to our TLS context."""
 

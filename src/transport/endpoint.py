@@ -5,13 +5,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from functools import cached_property, lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .connection import parse_node_from_path
 from .deadlines import LIST_TIMEOUT
 
-T_co = TypeVar("T_co", covariant=True)
-CacheKey = tuple[str, object]
+type CacheKey = tuple[str, object]
 
 DEFAULT_GAP_LABEL = "some details"
 NO_GAP = None  # in place of a gap label
@@ -28,7 +27,7 @@ class Cost(IntEnum):
 
 
 @dataclass(frozen=True, eq=False)
-class Endpoint(Generic[T_co]):
+class Endpoint[T]:
     """A GET endpoint whose parsed response has the type T.
 
     Attributes:
@@ -60,13 +59,13 @@ class Endpoint(Generic[T_co]):
     cost: Cost = Cost.CHEAP
     throttle_per_node: bool = False
     retry_on_500: bool = False
-    parse: Callable[[Any], T_co] = lambda data: data
+    parse: Callable[[Any], T] = lambda data: data
     shows_problem: Callable[[Any], bool] = lambda response: False
     shows_lasting_problem: Callable[[Any], bool] = lambda response: False
     slow_after: float = math.inf
     follow_up: Callable[[Any, str, Any], None] | None = None
 
-    def for_node(self, node: str) -> "Endpoint[T_co]":
+    def for_node(self, node: str) -> Endpoint[T]:
         """Return the endpoint with the node's name filled in."""
         return _fill_in_node(self, node) if node and "{node}" in self.path else self
 
@@ -82,5 +81,5 @@ class Endpoint(Generic[T_co]):
 
 
 @lru_cache(maxsize=1024)  # a call needs hundreds of these, and `replace` is slow
-def _fill_in_node(endpoint: Endpoint[T_co], node: str) -> Endpoint[T_co]:
+def _fill_in_node[T](endpoint: Endpoint[T], node: str) -> Endpoint[T]:
     return replace(endpoint, path=endpoint.path.replace("{node}", node))

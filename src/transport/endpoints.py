@@ -9,7 +9,7 @@ from typing import TypedDict
 from .endpoint import PROBE_TIMEOUT, Endpoint
 from .values import Flag, Number
 
-Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, otherwise 0
+type Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, else 0
 
 
 class ResourceRow(TypedDict, total=False):

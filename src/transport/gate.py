@@ -195,7 +195,7 @@ class Gate:
     def _find_last_list_without_lvm(self, node: str) -> GatedRequest | None:
         """Return the node's last list of LVM storages, if it had no active one."""
         with self._lock:
-            recent = [request for requests in self._last_two.values() for request in requests]
+            recent = [*requests for requests in self._last_two.values()]
         lists = [r for r in recent if parse_node_from_path(r.path) == node and r.lvm_states]
         last = max(lists, key=lambda request: request.sent, default=None)
         return last if last and not any(last.lvm_states) else None

@@ -115,7 +115,7 @@ class GatedRequest:
             if row.get("type") in LVM_TYPES and parse_bool(row.get("enabled", 1))
         ]
 
-    def apply_loss(self, lost: "GatedRequest") -> None:
+    def apply_loss(self, lost: GatedRequest) -> None:
         """Note if the loss of an unrelated request explains this one.
 
         If the node itself reported either timeout, that takes an overload of LVM and zpool.
@@ -131,7 +131,7 @@ class GatedRequest:
         if is_unrelated and is_recent:
             self.has_common_cause = True
 
-    def apply_response(self, answered: "GatedRequest") -> None:
+    def apply_response(self, answered: GatedRequest) -> None:
         """Rule out the commands that a later request has shown to work."""
         if answered.sent < self.sent + MAX_ROUND_SECONDS:  # the hang may have begun after it
             return

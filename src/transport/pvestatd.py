@@ -21,7 +21,7 @@ Known limits:
 
 import re
 from collections.abc import Collection
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ..text.times import MINUTE
 from .endpoint import PROBE_TIMEOUT, Cost, Endpoint
@@ -36,8 +36,6 @@ from .storage_config import (
     parse_pool,
 )
 from .values import parse_int, parse_rows
-
-T = TypeVar("T")
 
 REPORT_INTERVAL = 10
 MAX_ROUND_SECONDS = 30  # a storage list that takes longer gets no response either
@@ -68,7 +66,9 @@ LIST_WITH_LVM = Endpoint("nodes/{node}/storage?content=images,rootdir", cost=Cos
 class Peek(Protocol):
     """The signature of `ClusterReader.peek`."""
 
-    def __call__(self, endpoint: Endpoint[T], node: str = "", timeout: float = ...) -> T | None: ...
+    def __call__[T](
+        self, endpoint: Endpoint[T], node: str = "", timeout: float = ...
+    ) -> T | None: ...
 
 
 class Pvestatd:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import UTC
 from functools import partial
 from threading import TIMEOUT_MAX, RLock
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
@@ -24,10 +24,6 @@ from .pvestatd import Pvestatd
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
 from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
 from .values import parse_bool, parse_int
-
-T = TypeVar("T")
-K = TypeVar("K")
-D = TypeVar("D", bound=Mapping[str, object])
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
 MAX_OVERRUN = 3.0  # seconds during which such requests are sent; a loop would add up its graces
@@ -81,7 +77,7 @@ class ClusterReader:
         self._requests: dict[CacheKey, PendingRequest] = {}
         self._lock = RLock()  # a request at the gate starts other requests
 
-    def with_timeout(self, timeout: float) -> "ClusterReader":
+    def with_timeout(self, timeout: float) -> ClusterReader:
         """Return a reader that uses the same queues, but has its own deadline and gaps."""
         reader = ClusterReader(self.api, timeout)
         reader.throttle = self.throttle
@@ -149,7 +145,7 @@ class ClusterReader:
                 if not self._needs_offline_node(node_endpoint := endpoint.for_node(node)):
                     self._start_request(node_endpoint)
 
-    def fetch(self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
+    def fetch[T](self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
         """Return the parsed response, or the error if the request fails.
 
         Unless the endpoint is optional, a failure is also recorded as an unchecked item.
@@ -176,7 +172,7 @@ class ClusterReader:
             self.gaps.mark_outdated(endpoint.gap_label, node)
         return request.known_problem or result
 
-    def peek(
+    def peek[T](
         self, endpoint: Endpoint[T], node: str = "", timeout: float = DETAIL_TIMEOUT
     ) -> T | None:
         """Return a response, or None if the request fails or takes longer than `timeout`.
@@ -194,7 +190,7 @@ class ClusterReader:
             return self.peek(endpoint, timeout=timeout)
         return cast(T, response.result()) if is_answered(response) else None
 
-    def derive(self, build: Callable[["ClusterReader"], T]) -> T:
+    def derive[T](self, build: Callable[[ClusterReader], T]) -> T:
         """Return what `build` makes of the responses. All parts of a call get its first result."""
         if build not in self._derived:
             self._derived.setdefault(build, build(self))
@@ -215,17 +211,17 @@ class ClusterReader:
             is_cached = endpoint.cost is Cost.WAKES_DISKS and is_timeout(error)
             self.gaps.add(endpoint.gap_label, error, node, DISK_QUERY_ADVICE if is_cached else "")
 
-    def fetch_many(self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
+    def fetch_many[K, T](self, endpoints: Mapping[K, Endpoint[T]]) -> dict[K, T | ProxmoxError]:
         """Fetch several endpoints concurrently, and return the results under the same keys."""
         self.prefetch(*endpoints.values())
         return {key: self.fetch(endpoint) for key, endpoint in endpoints.items()}
 
-    def fetch_dict(self, endpoint: Endpoint[D], node: str = "") -> D:
+    def fetch_dict[D: Mapping[str, object]](self, endpoint: Endpoint[D], node: str = "") -> D:
         """Fetch an endpoint that returns a JSON object. Return {} if the request fails."""
         result = self.fetch(endpoint, node)
         return cast(D, result if isinstance(result, dict) else {})
 
-    def fetch_list(self, endpoint: Endpoint[list[T]], node: str = "") -> list[T]:
+    def fetch_list[T](self, endpoint: Endpoint[list[T]], node: str = "") -> list[T]:
         """Fetch an endpoint that returns a JSON array. Return [] if the request fails."""
         result = self.fetch(endpoint, node)
         return result if isinstance(result, list) else []
@@ -235,7 +231,7 @@ class ClusterReader:
         result = self.fetch(endpoint, node)
         return result if isinstance(result, ProxmoxError) else None
 
-    def fetch_node_rows(
+    def fetch_node_rows[T](
         self, endpoint: Endpoint[list[T]], nodes: Collection[str]
     ) -> Iterator[tuple[str, T]]:
         """Query several nodes concurrently, and yield each row with the name of its node."""
@@ -290,7 +286,7 @@ class ClusterReader:
         """Return the age of a response in seconds, or None if it does not come from the cache."""
         return self._start_request(endpoint.for_node(node)).request.cache_age
 
-    def get_cached_response(self, endpoint: Endpoint[T], node: str = "") -> T | None:
+    def get_cached_response[T](self, endpoint: Endpoint[T], node: str = "") -> T | None:
         """Return a response from the cache, or None. This never sends a request."""
         return cast(T | None, self.api.cache.get_response(endpoint.for_node(node)))
 
@@ -325,7 +321,7 @@ class ClusterReader:
         deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT), self.api.deadline)
         return PendingRequest(request, now, deadline, timeout)
 
-    def _wait_for_response(self, endpoint: Endpoint[T]) -> T | ProxmoxError:
+    def _wait_for_response[T](self, endpoint: Endpoint[T]) -> T | ProxmoxError:
         pending = self._start_request(endpoint)
         response = pending.request.response
         deadline = pending.deadline
@@ -365,7 +361,7 @@ def _give_up() -> Future[Any]:
     return response
 
 
-def send_by_deadline(api: Api, send: Callable[[], T]) -> T:
+def send_by_deadline[T](api: Api, send: Callable[[], T]) -> T:
     """Send a request that bypasses the readers, and wait for it until the Api's deadline.
 
     Raises ProxmoxError if the request fails or takes longer.

@@ -20,7 +20,7 @@ class Membership(NamedTuple):
     def is_standalone(self) -> bool:
         return self.is_quorate is None and len(self.nodes) <= 1
 
-    def is_same_cluster(self, other: "Membership") -> bool:
+    def is_same_cluster(self, other: Membership) -> bool:
         """Compare the clusters' names or, if a name is unknown, their nodes."""
         if self.name and other.name:
             return self.name == other.name

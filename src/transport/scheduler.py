@@ -13,12 +13,10 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 from .endpoint import Cost, Endpoint
 from .workers import WorkerPool
-
-T = TypeVar("T")
 
 # After this time, a pvedaemon worker has accepted a request, even if it has not responded yet.
 WORKER_ACCEPT_SECONDS = 0.4
@@ -38,7 +36,7 @@ class _ScheduledRequest:
         """Seconds since the request was sent, or 0 if it has not been sent yet."""
         return 0 if self.sent is None else time.monotonic() - self.sent
 
-    def shares_node_with(self, other: "_ScheduledRequest") -> bool:
+    def shares_node_with(self, other: _ScheduledRequest) -> bool:
         return self.node == other.node or not self.node or not other.node
 
 
@@ -52,7 +50,7 @@ class Scheduler:
         self._futures: dict[Cost, _Futures] = {cost: {} for cost in Cost}
         self._lock = Lock()
 
-    def submit(
+    def submit[T](
         self,
         thread_pool: WorkerPool,
         endpoint: Endpoint[Any],
@@ -75,7 +73,7 @@ class Scheduler:
             for cost, futures in self._futures.items():
                 self._futures[cost] = {r: f for r, f in futures.items() if not f.done()}
 
-    def _wait_and_send(
+    def _wait_and_send[T](
         self, request: _ScheduledRequest, send: Callable[[], T], prepare: Callable[[], None] | None
     ) -> T:
         if prepare:

@@ -65,7 +65,7 @@ def _parse_zone(name: str, response: NodeTime) -> tzinfo:
     """
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         utc = parse_int(response.get("time"))
         local = parse_int(response.get("localtime"))
         if utc is None or local is None:

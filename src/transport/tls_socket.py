@@ -6,7 +6,7 @@ reply to CONNECT, and a tunnel through an https:// proxy, do not use this socket
 
 import ssl
 import time
-from typing import Any
+from typing import Any, override
 
 
 class DeadlineSocket(ssl.SSLSocket):
@@ -14,10 +14,12 @@ class DeadlineSocket(ssl.SSLSocket):
 
     _deadline: float | None = None
 
+    @override
     def sendall(self, *args: Any) -> None:
         self._deadline = None
         super().sendall(*args)
 
+    @override
     def recv_into(self, *args: Any) -> int:
         if timeout := self.gettimeout():
             now = time.monotonic()

@@ -6,9 +6,9 @@ from typing import Any
 
 from ..text.sanitize import sanitize
 
-Row = Mapping[str, Any]  # a JSON object without a fixed set of keys
-Number = int | float | str  # Proxmox sends some numbers as strings
-Flag = int | str  # 1 or "1" for true; 0 or a missing key for false
+type Row = Mapping[str, Any]  # a JSON object without a fixed set of keys
+type Number = int | float | str  # Proxmox sends some numbers as strings
+type Flag = int | str  # 1 or "1" for true; 0 or a missing key for false
 MAX_NUMBER = 10**18
 
 

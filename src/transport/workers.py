@@ -10,12 +10,9 @@ from concurrent.futures import Future
 from functools import partial
 from threading import Condition, Thread
 from traceback import clear_frames
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from ..models import ProxmoxError
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 IDLE_TIMEOUT = 10.0
 
@@ -31,7 +28,7 @@ class WorkerPool:
         self._threads = 0
         self._idle_threads = 0
 
-    def submit(self, job: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, job: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Queue a job and return its future."""
         future: Future[T] = Future()
         with self._has_jobs:

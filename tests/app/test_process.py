@@ -24,7 +24,7 @@ from tests.support.outcomes import Outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import COMMAND, ROOT, Server, wait_for
 
-StartServer = Callable[..., Server]
+type StartServer = Callable[..., Server]
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
 HANG_SECONDS = 3600  # longer than any test
 SLOW_GUESTS = pytest.mark.fakepve(time_scale=HANG_SECONDS / 60)  # an ignored shutdown takes 60 s

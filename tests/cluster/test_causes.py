@@ -35,10 +35,7 @@ RECORDED_AT = 1795699800  # when the healthy cluster was recorded
 RESOURCES_BY_ID = ("/cluster/resources", "id")
 START_RESPONSES = load_recording("causes/start-fails")["answers"]
 START_TASKS = [
-    entry
-    for response in START_RESPONSES
-    if response["path"].endswith("/tasks")
-    for entry in response["data"]
+    *response["data"] for response in START_RESPONSES if response["path"].endswith("/tasks")
 ]
 VM_102_CONFIG = {"scsi0": "local:vm-102-disk-0,size=1G", "scsi1": "nas:vm-102-disk-1,size=8G"}
 VM_102_CONFIG |= {"ide2": "local:iso/why-gone.iso,media=cdrom,size=400K"}

@@ -145,7 +145,7 @@ def test_the_image_contains_only_the_source_and_its_requirements(project_dir: Pa
         *run_entrypoint, "find", IMAGE, "/app", "-name", "__pycache__", "-prune", "-o", "-print"
     )
     sources = [path.relative_to(ROOT) for path in (ROOT / "src").rglob("*.py")]
-    folders = {parent for path in sources for parent in path.parents}
+    folders = {*path.parents for path in sources}
     requirements = ("requirements.txt", "src/constraints.txt")
     expected = {Path("/app") / path for path in (*sources, *folders, *requirements)}
     assert set(map(Path, files)) == expected

@@ -86,7 +86,7 @@ def test_a_second_action_has_its_whole_time(proxmox, client):
 
 
 def test_no_lifted_timeout_is_longer_than_that_for_a_hanging_test():
-    values = [value for table in REPLACEMENTS_BY_MODULE.values() for value in table.values()]
+    values = [*table.values() for table in REPLACEMENTS_BY_MODULE.values()]
     assert {value for value in values if isinstance(value, int | float)} == {HANG_TIMEOUT}
 
 

@@ -322,9 +322,8 @@ def test_the_renamed_crush_host_of_another_node_matters_only_if_its_node_is_unkn
 def test_the_lists_of_daemons_and_rules_are_requested_together(monkeypatch):
     _, cluster = ask_about_node(monkeypatch, "ceph-layouts/ceph-erasure-4-2")
     requests = [
-        request
+        *cluster.requests_to(f"/nodes/pve1/ceph/{name}")
         for name in ("mon", "osd", "mds", "pool", "crush")
-        for request in cluster.requests_to(f"/nodes/pve1/ceph/{name}")
     ]
     assert len(requests) == 5
     assert max(r.sent for r in requests) < min(r.answered for r in requests)

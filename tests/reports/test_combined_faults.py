@@ -32,14 +32,14 @@ def hang_with_a_backup(node):
 
 
 def test_nodes_that_hang_during_backups_do_not_cost_a_lookup_its_details(ask):
-    hung = [override for node in ("pve2", "pve3") for override in hang_with_a_backup(node)]
+    hung = [*hang_with_a_backup(node) for node in ("pve2", "pve3")]
     answer = ask(*hung, tool="list_machines", name="100")
     assert answer.data["machines"][0]["snapshots"] == 0
     assert "used up its time" not in answer.text
 
 
 def test_they_do_not_cost_a_lookup_the_finding_on_its_node(ask):
-    hung = [override for node in ("pve2", "pve3") for override in hang_with_a_backup(node)]
+    hung = [*hang_with_a_backup(node) for node in ("pve2", "pve3")]
     assert "CRITICAL: Node pve2 is" in ask(*hung, tool="list_machines", name="300").text
 
 

@@ -39,7 +39,7 @@ SECTION_MARKERS = {  # by the first word of the title
     "History": ACTIVITY_MARKER,
     "Not": "? ",
 }
-Details = Collection[str] | None
+type Details = Collection[str] | None
 
 
 class BaselineDiffer:

@@ -30,7 +30,7 @@ class Certificate:
     def __init__(
         self,
         subject: str = "CN=pve1",
-        issuer: "Certificate | None" = None,
+        issuer: Certificate | None = None,
         *,
         is_ca: bool = False,
         valid_from_days: int = -1,

@@ -23,7 +23,7 @@ TOKEN = "mcp@pve!t"
 VARIABLE_SUFFIXES = ("URL", "USER", "TOKEN_ID", "TOKEN_SECRET", "VERIFY_SSL")
 SETTINGS = Settings(("https://pve.lan:8006",), "mcp@pve", "t", SECRET)
 
-Row = dict[str, Any]
+type Row = dict[str, Any]
 
 NO_QUORUM: dict[str, list[Row]] = {
     "/cluster/status": [{"type": "cluster", "name": "fakecluster", "quorate": 0}],

@@ -21,7 +21,7 @@ class Answer(NamedTuple):
     data: dict[str, Any]
 
 
-Call = Callable[..., Answer]
+type Call = Callable[..., Answer]
 
 _valid_values: set[tuple[int, str]] = set()  # the ID of a field's schema, and a value's repr
 

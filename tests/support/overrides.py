@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 from tests.support import healthy
 from tests.support.replay import Row, load_recording, normalize_path
 
-Override = Callable[[Row], None]
+type Override = Callable[[Row], None]
 NODES = ("pve1", "pve2", "pve3")
 
 

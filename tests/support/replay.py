@@ -29,7 +29,7 @@ ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token",
 ROUND_TRIP_SECONDS = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 
-Row = dict[str, Any]
+type Row = dict[str, Any]
 
 # The tests replay so many requests that small costs of each add up.
 _join_url = cache(ProxmoxResource().url_join)

@@ -12,7 +12,7 @@ from src.text.period import Span
 from tests.support.cluster import Cluster, Row
 
 # Returns the values of the minute that ends at a time, or {} if nothing was measured.
-MetricsFunction = Callable[[int], Row]
+type MetricsFunction = Callable[[int], Row]
 
 MINUTE, HOUR, DAY = 60, 3600, 86_400
 MIB = 1024**2

@@ -26,7 +26,7 @@ def collect_replays(patch: pytest.MonkeyPatch) -> list[Replay]:
 
 def format_sources(replays: list[Replay]) -> str:
     """Count the requested paths by the source of their response, and list the unrecorded ones."""
-    requests = {item for replay in replays for item in replay.source_by_path.items()}
+    requests = {*replay.source_by_path.items() for replay in replays}
     lines = []
     for source in Source:
         paths = sorted(path for path, path_source in requests if path_source is source)

@@ -164,9 +164,7 @@ class DemoCluster(Cluster):
             case ["", "cluster", "tasks"]:
                 tasks = sort_newest_first(data)
                 by_node = ([task for task in tasks if task["node"] == node] for node in NODES)
-                return sort_newest_first(
-                    [task for rows in by_node for task in rows[:CLUSTER_TASKS_PER_NODE]]
-                )
+                return sort_newest_first([*rows[:CLUSTER_TASKS_PER_NODE] for rows in by_node])
             case ["", "nodes", _, "tasks"]:
                 return sort_newest_first(data)
             case ["", "nodes", node, "status"]:

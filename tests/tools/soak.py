@@ -41,8 +41,8 @@ OPEN_FILES, THREADS, MEMORY = "open files", "threads", "memory (MiB)"
 ALLOWED_GROWTH = {OPEN_FILES: 3, THREADS: 3, MEMORY: 20}
 ALLOCATOR_SETTINGS = {"MALLOC_ARENA_MAX": "1"}
 
-ToolCall = tuple[str, dict[str, Any]]
-ResourceUsage = dict[str, int]
+type ToolCall = tuple[str, dict[str, Any]]
+type ResourceUsage = dict[str, int]
 
 
 class HangingNode:

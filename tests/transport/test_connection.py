@@ -26,7 +26,7 @@ from tests.support.outcomes import Outcome
 from tests.support.replay import Clock
 from tests.support.secret import SECRET
 
-Connect = Callable[..., ProxmoxClient]
+type Connect = Callable[..., ProxmoxClient]
 START_VM_PATH = "nodes/pve1/qemu/100/status/start"
 NODE_STATUS_PATH = "nodes/pve1/status"
 

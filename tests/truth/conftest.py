@@ -14,7 +14,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if not any(any(seeds) for seeds in lines_by_kind.values()):
         return
     for kind, seeds in lines_by_kind.items():
-        lines = [line for seed in seeds for line in seed]
+        lines = [*seed for seed in seeds]
         terminalreporter.section(f"{kind.value}: {len(lines)} in {sum(map(bool, seeds))} seeds")
         for line in lines:
             terminalreporter.line(line)

@@ -34,12 +34,12 @@ DEFAULT_SEEDS = (
 
 def parse_seeds(text: str) -> list[int]:
     ranges = [part.split("-") for part in text.split(",")]
-    return [seed for ends in ranges for seed in range(int(ends[0]), int(ends[-1]) + 1)]
+    return [*range(int(ends[0]), int(ends[-1]) + 1) for ends in ranges]
 
 
 def test_the_default_seeds_have_each_situation() -> None:
     histories = map(generate_history, parse_seeds(DEFAULT_SEEDS))
-    assert {name for history in histories for name in find_situations(history)} == SITUATIONS
+    assert {*find_situations(history) for history in histories} == SITUATIONS
 
 
 @pytest.mark.parametrize(("first_seed", "is_called"), [(0, True), (3_000_000, False)])

@@ -30,10 +30,10 @@ FILTER_HINT = "Filter by node, status, name, tag or pool to see them."
 RANKED_FILTER_HINT = f"The least active machines were left out. {FILTER_HINT}"
 JSON_ENCODER = json.JSONEncoder(default=vars)  # its output is longer than either form on the wire
 
-ToolResult = Infrastructure | Machines | Storages | PowerResult
-RenderedResult = tuple[str, dict[str, Any]]
+type ToolResult = Infrastructure | Machines | Storages | PowerResult
+type RenderedResult = tuple[str, dict[str, Any]]
 # The items of each table and the function that renders one, by heading or by field.
-Tables = Mapping[str, tuple[Sequence[Any], Callable[[Any], object]]]
+type Tables = Mapping[str, tuple[Sequence[Any], Callable[[Any], object]]]
 
 
 def render(result: ToolResult) -> RenderedResult:

@@ -96,7 +96,7 @@ def format_machine_table(
     """
     columns = _format_basic_columns(machines, period)
     if len(machines) <= MAX_MACHINES_WITH_DEFAULT_DETAILS:
-        rows = map(_join_cells, *columns.values())
+        rows = map(_join_cells, *columns.values(), strict=True)
         return " | ".join(columns), [
             "\n  ".join([row, *_format_detail_lines(machine, period)])
             for row, machine in zip(rows, machines, strict=True)
@@ -109,7 +109,7 @@ def format_machine_table(
         for heading, cell in cells.items():
             optional[heading][index] = cell
     columns |= {heading: column for heading, column in optional.items() if any(column)}
-    return " | ".join(columns), list(map(_join_cells, *columns.values()))
+    return " | ".join(columns), list(map(_join_cells, *columns.values(), strict=True))
 
 
 def _format_basic_columns(machines: list[Machine], period: Period | None) -> dict[str, list[str]]:

@@ -45,7 +45,7 @@ class Guest(NamedTuple):
     archives: list[Archive]
 
 
-Guests = dict[tuple[int, str], Guest]  # by vm_id and storage
+type Guests = dict[tuple[int, str], Guest]  # by vm_id and storage
 
 
 class BackupStorage(NamedTuple):

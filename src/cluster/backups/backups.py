@@ -103,7 +103,7 @@ class BackupJob:
         return self.target in log.targets or (is_unknown and self.was_last_due_for(log.task))
 
 
-DueBackups = dict[tuple[int, Target], tuple[BackupJob, Machine]]  # by vm_id and target
+type DueBackups = dict[tuple[int, Target], tuple[BackupJob, Machine]]  # by vm_id and target
 
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:

@@ -18,7 +18,7 @@ from ...transport.values import Row, parse_int, parse_rows, parse_text
 from .backups import BACKUP_JOBS, BackupJobRow, job_includes_machine
 from .included_volumes import build_included_volumes_endpoint
 
-Names = dict[int, str | None]  # by vm_id; None if the configuration has no name
+type Names = dict[int, str | None]  # by vm_id; None if the configuration has no name
 
 MIN_WAIT = 0.1  # seconds; with less time left, a request is not worth sending
 # The guests that no job includes, not even a disabled one.

@@ -24,7 +24,7 @@ class VolumeTree(TypedDict, total=False):
     name: str  # of a volume: STORAGE:VOLUME, or the path of a device or a bind mount
     type: str  # "unknown" for a guest that no longer exists
     included: Flag
-    children: list["VolumeTree"]
+    children: list[VolumeTree]
 
 
 class ExcludedVolume(NamedTuple):

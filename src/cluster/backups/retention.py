@@ -22,7 +22,7 @@ from .backups import (
     job_includes_machine,
 )
 
-Retention = dict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
+type Retention = dict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
 
 KEEP_ALL = {"all": 1}
 NO_PRUNING = "prunes nothing"

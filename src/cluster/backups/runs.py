@@ -31,8 +31,8 @@ from .backups import (
     get_job_target,
 )
 
-Slot = tuple[int, int, int]  # a weekday, an hour and a minute in local time
-DueTimes = dict[Task, int]  # when the run that each task belongs to was due
+type Slot = tuple[int, int, int]  # a weekday, an hour and a minute in local time
+type DueTimes = dict[Task, int]  # when the run that each task belongs to was due
 
 
 class FailedRuns(NamedTuple):

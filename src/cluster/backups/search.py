@@ -38,7 +38,7 @@ from .runs import fetch_runs_of_other_jobs
 # an hourly job for other machines leaves 24 logs between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
 
-Searches = dict[tuple[int, Target], list[Task]]  # the unread tasks, by vm_id and target
+type Searches = dict[tuple[int, Target], list[Task]]  # the unread tasks, by vm_id and target
 
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
@@ -56,7 +56,7 @@ def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
 
 @once_per_call
 def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
-    jobs = [job for node in sorted(nodes) for job in list_backup_jobs(history, node)]
+    jobs = [*list_backup_jobs(history, node) for node in sorted(nodes)]
     return sorted(jobs, key=attrgetter("start_time"), reverse=True)
 
 
@@ -146,7 +146,7 @@ def _fetch_in_batches(
                 if tasks := searches.get(key):
                     searches[key] = _fetch_likeliest_first(history, job, tasks)
         batches = _select_batches(searches, size)
-        wanted = {task for batch in batches.values() for task in batch}
+        wanted = {*batch for batch in batches.values()}
         logs = logs | fetch_vzdump_logs(history.reader, wanted - logs.keys())
         searches = _advance_searches(searches, batches, logs, stops_at_failure)
     return logs

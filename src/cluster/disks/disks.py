@@ -53,7 +53,7 @@ class DeviceTree(TypedDict, total=False):
 
     name: str
     leaf: Flag
-    children: list["DeviceTree"]
+    children: list[DeviceTree]
     # ZFS only
     state: str
     status: str

@@ -32,7 +32,7 @@ PSEUDO_FILE_SYSTEMS = ("devfs", "fdescfs", "linprocfs", "linsysfs", "procfs")  #
 ALWAYS_FULL_FILE_SYSTEMS = READ_ONLY_FILE_SYSTEMS + PSEUDO_FILE_SYSTEMS
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
-AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
+type AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
 
 
 def fetch_addresses(

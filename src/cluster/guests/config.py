@@ -17,7 +17,7 @@ from ...transport.values import Row, parse_bool, parse_int, parse_list, parse_nu
 from ..tasks.log_details import PRIVATE_OPTIONS
 from .machines import CREATION_LOCKS
 
-Properties = dict[str, str]  # the parts of a configuration option's value
+type Properties = dict[str, str]  # the parts of a configuration option's value
 
 
 class VolumeKind(Enum):

@@ -17,7 +17,7 @@ from .config import (
 MAX_CONFIG_LOOKUPS = 30  # in one search, or for each node in one round
 MAX_SECONDS_FOR_ROUNDS = 2.0  # no further round begins after this time
 
-GuestConfigs = list[tuple[Machine, GuestConfig]]
+type GuestConfigs = list[tuple[Machine, GuestConfig]]
 
 
 def select_guests_within_limit(guests: list[Machine]) -> list[Machine]:
@@ -65,7 +65,7 @@ def fetch_configs_in_rounds(
     queues = list(group_by(guests, lambda guest: guest.node).values())
     configs = []
     while any(queues):
-        batch = [guest for queue in queues for guest in queue[:MAX_CONFIG_LOOKUPS]]
+        batch = [*queue[:MAX_CONFIG_LOOKUPS] for queue in queues]
         configs += fetch_machines_with_configs(reader, batch)
         queues = [queue[MAX_CONFIG_LOOKUPS:] for queue in queues]
         if any(queues) and (reader.elapsed > until or reader.is_out_of_time):

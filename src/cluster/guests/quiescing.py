@@ -63,10 +63,9 @@ def _fetch_tasks(reader: ClusterReader, vms: list[Machine]) -> list[Task]:
         return reader.fetch_list(CLUSTER_TASKS)
     indexes = reader.fetch_many({vm.node: NODE_TASKS.for_node(vm.node) for vm in vms})
     return [
-        task
+        *index.tasks.get(vm.vm_id, [])
         for vm in vms
         if isinstance(index := indexes[vm.node], NodeTaskIndex)
-        for task in index.tasks.get(vm.vm_id, [])
     ]
 
 
@@ -101,7 +100,7 @@ def _fetch_new_statuses(reader: ClusterReader, nodes: list[str]) -> list[Replica
         )
     reader.prefetch(*endpoints)
     # Unlike `fetch`, `peek` lets no old response stand in after a timeout.
-    return [job for e in endpoints for job in parse_rows(reader.peek(e, timeout=e.timeout))]
+    return [*parse_rows(reader.peek(e, timeout=e.timeout)) for e in endpoints]
 
 
 def _select_enabled(jobs: list[ReplicationJob]) -> list[ReplicationJob]:

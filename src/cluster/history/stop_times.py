@@ -49,12 +49,12 @@ class StopWindow(NamedTuple):
         return self.short_run_end > self.latest
 
     @property
-    def measurement(self) -> "StopWindow":
+    def measurement(self) -> StopWindow:
         """The window in which the metrics ended, whether or not the run did."""
         return self._replace(latest=self.metrics_end)
 
     @property
-    def cut_off(self) -> "StopWindow":
+    def cut_off(self) -> StopWindow:
         """The window of a run that ended because its node went down."""
         return self._replace(latest=max(self.metrics_end, self.hidden_until))
 
@@ -100,7 +100,7 @@ def fetch_stop_windows(
             elif "No such file" not in response.detail:  # without metrics, there is no RRD file
                 reader.gaps.add("stop times", response, parse_node_from_path(query.path))
                 windows[position] = windows[position]._replace(is_unread=True)
-    return list(map(_date_short_run, windows, queries))
+    return list(map(_date_short_run, windows, queries, strict=True))
 
 
 def _fetch_window_beyond_gaps(

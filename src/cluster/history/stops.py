@@ -110,7 +110,7 @@ class Stop(NamedTuple):
     task: Task | None = None
     node_boot_time: float = 0
     window: StopWindow | None = None
-    outdated: "Stop | None" = None
+    outdated: Stop | None = None
     expired_request: Task | None = None
     is_request_by_backup: bool = False
     failed_start: Task | None = None
@@ -351,11 +351,8 @@ def _fetch_query(history: TaskHistory, stop: Stop, timeframes: Sequence[str]) ->
     # Without a start task, the run may cover a time in which the machine was on other nodes.
     nodes = [run.node] if run.start_task else history.reader.nodes
     backups = [
-        backup
+        *fetch_backups(history, get_lifetime(history, machine), node, run.start, run.end)
         for node in nodes
-        for backup in fetch_backups(
-            history, get_lifetime(history, machine), node, run.start, run.end
-        )
     ]
     known_since = 0 if run.start_task else history.indexes.get(run.node, NO_INDEX).complete_since
     return StopQuery(machine.path, run, backups, known_since)
@@ -576,7 +573,7 @@ def _fetch_task_behind_stop(history: TaskHistory, stop: Stop, window: StopWindow
     if stop_by_backup := _fetch_stop_by_backup_step(history, stop, window):
         return stop_by_backup
     # Only its log shows whether a backup stopped the machine, or ran a shutdown as a step.
-    backups = [b for task in tasks for b in fetch_backups_during(history, lifetime, task)]
+    backups = [*fetch_backups_during(history, lifetime, task) for task in tasks]
     if window.is_precise:
         for task in tasks:
             if task.type in STOP_AND_START_TASK_TYPES and task.failed:

@@ -76,7 +76,7 @@ def fetch_ha_rules(reader: ClusterReader, machines: list[Machine]) -> list[HaRul
     The HA groups of Proxmox VE 8 are converted to node affinity rules.
     """
     index = reader.derive(_fetch_rule_index)
-    positions = {n for machine in machines for n in index.positions.get(machine.vm_id, ())}
+    positions = {*index.positions.get(machine.vm_id, ()) for machine in machines}
     return [index.rules[position] for position in sorted(positions)]
 
 

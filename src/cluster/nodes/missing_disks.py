@@ -38,7 +38,7 @@ from .stale_replicas import probe_moved_by_ha
 
 GAP_SUBJECT = "whether other nodes have the disks of HA's machines"
 
-StoragesByName = dict[str, list[Storage]]  # a storage is listed once for each node that has it
+type StoragesByName = dict[str, list[Storage]]  # a storage is listed once for each node that has it
 
 
 class MissingDisk(NamedTuple):

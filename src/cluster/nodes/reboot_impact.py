@@ -47,7 +47,7 @@ REBOOT_ENDPOINTS = (
     FRESH_CEPH_STATUS,
 )
 
-GuestConfigs = dict[int, GuestConfig]  # by vm_id
+type GuestConfigs = dict[int, GuestConfig]  # by vm_id
 
 
 class RebootOutcome(Enum):
@@ -192,7 +192,7 @@ def _fetch_storage_trouble(
     served: list[ServedStorage],
 ) -> _StorageTrouble:
     (status,) = fetch_storage_statuses(reader, [node])
-    needed = {name for c in configs.values() for name in fetch_needed_storages(reader, node, c)}
+    needed = {*fetch_needed_storages(reader, node, c) for c in configs.values()}
     is_usable = {storage.storage: storage.active is not False for storage in status.storages}
     # A storage that a complete list lacks has been removed. An empty list is a failed request.
     may_be_hidden = not is_usable or reader.probe_lacks_privilege("/storage", "Datastore.Audit")
@@ -208,9 +208,7 @@ def _fetch_storage_trouble(
         on_broken_pool=_fetch_names_on_broken_thin_pools(reader, node, status.storages),
         on_unread_pool=_fetch_names_on_unread_thin_pools(reader, node, status.storages),
         hanging={storage.storage for storage in candidates},
-        served_by_guest={
-            name for s in served for name in fetch_dependent_storages(reader, s.storage)
-        },
+        served_by_guest={*fetch_dependent_storages(reader, s.storage) for s in served},
         is_root_disk_full=has_run_out(build_root_disk(reader.nodes[node], status.storages)),
         vm_ids_without_disk={disk.vm.vm_id for disk in unlisted or ()},
         vm_ids_with_unchecked_disk={disk.vm.vm_id for disk in unchecked},

@@ -47,7 +47,7 @@ class Measurement(NamedTuple):
         return share(self.used, self.total)
 
 
-History = list[Measurement]  # oldest first
+type History = list[Measurement]  # oldest first
 
 
 class LostDisk(NamedTuple):

@@ -181,10 +181,9 @@ def _probe_may_serve(reader: ClusterReader, guest: Machine, storage: StorageConf
     if not (config and config.storages):
         return True
     on_server = {
-        name
+        *fetch_dependent_storages(reader, other)
         for other in fetch_storages_with_server(reader)
         if parse_server(other) == parse_server(storage)
-        for name in fetch_dependent_storages(reader, other)
     }
     has_node_disk = any(device.kind is DeviceKind.DISK for device in config.devices)
     return has_node_disk or not on_server.issuperset(config.storages)

@@ -11,7 +11,6 @@ Proxmox does not say which ZFS pool a directory is on. For space, these are trie
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import TypeVar
 
 from ...models import Storage
 from ...text.formatting import group_by
@@ -23,8 +22,6 @@ from ..ceph.ceph import CEPH_POOLS, fetch_ceph_host
 from ..ceph.storages import CEPH_TYPES, fetch_ceph_pools_by_storage
 from ..disks.disks import ZFS_POOLS, ZfsPoolUsage
 from ..parsing import parse_node
-
-T = TypeVar("T")
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for
 # a node's root disk.
@@ -146,7 +143,7 @@ def fetch_storages_with_shared_free_space(
     return result
 
 
-def list_neighbours(items: list[T], get_storage: Callable[[T], Storage]) -> list[list[T]]:
+def list_neighbours[T](items: list[T], get_storage: Callable[[T], Storage]) -> list[list[T]]:
     """Return for each item those whose storages are in a place where they could share its space.
 
     Only Ceph and a Backup Server are shared between storages with different nodes. Comparing each

@@ -24,7 +24,7 @@ from ...transport.values import parse_bool
 from ..disks.disks import ZFS_POOLS
 from ..parsing import StorageRow, parse_storage, parse_storage_resource
 
-StorageEndpoint = Endpoint[list[StorageRow]]
+type StorageEndpoint = Endpoint[list[StorageRow]]
 
 # A node checks its storages one by one. It needs 4 to 6 s to find out that an NFS server is gone,
 # and 7 s for each Backup Server that drops packets.

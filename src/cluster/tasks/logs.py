@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TypeVar
 
 from ...models import ProxmoxError
 from ...transport.cache import Ttl
@@ -13,12 +12,10 @@ from .log_details import LOG_HEAD_LINES, LogDetails, parse_log_details
 from .task import Task, parse_log_lines
 from .vzdump_log import BackupLog, parse_backup_log
 
-T = TypeVar("T")
-
 WHOLE_LOG = 0
 
 
-def build_log_endpoint(
+def build_log_endpoint[T](
     task: Task,
     parse: Callable[[object], T],
     max_lines: int = WHOLE_LOG,

@@ -7,7 +7,7 @@ from copy import copy
 from functools import cached_property, wraps
 from itertools import chain
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from ...models import Machine, ProxmoxError
 from ...text.formatting import group_by
@@ -19,9 +19,6 @@ from ...transport.values import parse_rows
 from .logs import fetch_vzdump_logs
 from .task import Task, parse_task
 from .task_types import Operation
-
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 
 CONSOLE_TYPES = ("vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell")
 TYPES_LEAVING_MACHINE_RUNNING = ("qmstart", "vzstart", "qmresume", "vzreboot")
@@ -92,14 +89,16 @@ NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
 )
 
 
-def once_per_call(derive: Callable[["TaskHistory", K], T]) -> Callable[["TaskHistory", K], T]:
+def once_per_call[K: Hashable, T](
+    derive: Callable[[TaskHistory, K], T],
+) -> Callable[[TaskHistory, K], T]:
     """Store a function's result in the history, so that all parts of an answer share it.
 
     The function's second argument names a node or a machine. Callers must not modify the result.
     """
 
     @wraps(derive)
-    def look_up(history: "TaskHistory", subject: K) -> T:
+    def look_up(history: TaskHistory, subject: K) -> T:
         if (derive, subject) not in history.derived:
             history.derived.setdefault((derive, subject), derive(history, subject))
         return cast(T, history.derived[derive, subject])
@@ -149,7 +148,7 @@ class TaskHistory:
         }
         self._nodes = sorted(self._recent.keys() | indexes.keys())
 
-    def extend_to(self, horizon: float) -> "TaskHistory":
+    def extend_to(self, horizon: float) -> TaskHistory:
         """Return a history of the same tasks, whose runs reach back at least to `horizon`."""
         if self.horizon <= horizon:
             return self

@@ -70,7 +70,7 @@ def explain_disk_uses(
         return [None] * len(disks)
     pools = fetch_zfs_pools(reader, [node])
     are_pools_known = not reader.fetch_error(ZFS_POOLS, node) and all(p.details for p in pools)
-    members = [member for pool in pools for member in iter_zfs_members(pool)]
+    members = [*iter_zfs_members(pool) for pool in pools]
     traces = [(member, find_possible_disks(member, disks)) for member in members]
     uses: list[str | None] = []
     for disk in disks:

@@ -19,7 +19,7 @@ from ...text.sanitize import quote
 from ...transport.endpoints import RESOURCES, ResourceRow
 from ...transport.reader import ClusterReader
 
-StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by node and name
+type StorageStates = dict[tuple[str, str], bool | None]  # whether each is active, by node and name
 
 DEVICE_HOLDER_PATTERN = re.compile(r"use by VMID '(\d+)'")
 STORAGE_NAME_PATTERN = re.compile(r"storage '([\w.-]+)'")

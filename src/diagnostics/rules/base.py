@@ -42,8 +42,8 @@ from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, parse_pool_from_path
 
-MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
-NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
+type MachinesById = dict[int | None, Machine]  # `Task.vm_id`, which can be None, is a valid key
+type NodeStorages = Collection[tuple[str, str]]  # the names of a node and of a storage on that node
 
 
 log = logging.getLogger("mcp-proxmox")
@@ -138,7 +138,7 @@ class RuleContext:
         """The names of the examined nodes that are online."""
         return sorted(set(self.node_names) - self.reader.offline)
 
-    def prefetch(self, rules: Iterable["Rule"]) -> None:
+    def prefetch(self, rules: Iterable[Rule]) -> None:
         """Start the requests that the rules need."""
         endpoints = [
             self.storage_endpoint if endpoint is NODE_STORAGE else endpoint
@@ -308,7 +308,7 @@ class Finding(NamedTuple):
     storages: NodeStorages = ()
     suspects: NodeStorages = ()
     machines: Sequence[Machine] = ()
-    rule: "Rule | None" = None  # filled in by `run_rules`
+    rule: Rule | None = None  # filled in by `run_rules`
 
     @property
     def trait(self) -> Trait | None:
@@ -326,7 +326,7 @@ class Rule(NamedTuple):
 
 
 def collect_endpoints(rules: Iterable[Rule]) -> list[Endpoint[Any]]:
-    return [endpoint for rule in rules for endpoint in rule.endpoints]
+    return [*rule.endpoints for rule in rules]
 
 
 def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
@@ -337,7 +337,7 @@ def run_rules(rules: Iterable[Rule], context: RuleContext) -> list[Finding]:
     rules = list(rules)
     context.prefetch(rules)
     workers = [context.reader.api.submit(_run_rule, rule, context) for rule in rules]
-    findings = [finding for worker in workers for finding in worker.result()]
+    findings = [*worker.result() for worker in workers]
     return sorted(findings, key=lambda finding: finding.severity)
 
 

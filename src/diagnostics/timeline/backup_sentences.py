@@ -213,7 +213,7 @@ def _format_storage(group: EntryGroup) -> str:
 
 def _format_stop_mode_note(group: EntryGroup, results: list[MachineBackup]) -> str:
     logs = [entry.backup for entry in group if entry.backup]
-    stopped = {vm_id for log in logs for vm_id in log.confirmed_stopped_ids}
+    stopped = {*log.confirmed_stopped_ids for log in logs}
     if not stopped:
         return ""
     vm_ids = stopped | {result.vm_id for result in results}

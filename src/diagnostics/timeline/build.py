@@ -75,7 +75,7 @@ def fetch_timeline(
     )
     logs = LogReader(scope)
     groups, unlisted = _fetch_groups(scope, logs, limit)
-    entries = [entry for group in groups for entry in group]
+    entries = [*group for group in groups]
     backup_notes = _mark_latest_backup(scope, logs, groups)
     names = MachineNames(scope, entries, logs)
     for entry in entries:
@@ -129,14 +129,14 @@ def _select_in_scope(scope: TimelineScope, entries: list[Entry]) -> list[Entry]:
 def _reselect_with_details(scope: TimelineScope, groups: list[EntryGroup]) -> list[Entry]:
     """Return the entries that belong to the timeline now that their logs are read, oldest first."""
     entries = list(chain(*groups))
-    entries += [task for e in entries for task in _detach_unrelated_backup_subtasks(scope, e)]
+    entries += [*_detach_unrelated_backup_subtasks(scope, e) for e in entries]
     confirmed = [e for e in _select_in_scope(scope, entries) if _is_confirmed(scope, e)]
     return sorted(confirmed, key=_get_time_sort_key)
 
 
 def _list_unconfirmed_steps(backups: list[Entry]) -> list[Entry]:
     """Unless its log was read, a backup may have taken unrelated tasks for its own steps."""
-    return [step for backup in backups if not backup.backup for step in backup.subtasks]
+    return [*backup.subtasks for backup in backups if not backup.backup]
 
 
 def _may_have_unseen_repetitions(scope: TimelineScope, entry: Entry) -> bool:
@@ -389,7 +389,7 @@ def _build_event(group: EntryGroup, text: str) -> Event:
         end_time=None if is_running else max(entry.end_time for entry in group),
         node=first.node,
         user=None if actor.may_be_by_ha else actor.user or None,
-        vm_ids=sorted(set().union(*(entry.vm_ids for entry in group))),
+        vm_ids=sorted({*entry.vm_ids for entry in group}),
         succeeded=None if is_running and not first.failed else not first.failed,
         text=text,
     )

@@ -107,8 +107,8 @@ class Entry:
     listed_after: int = 0
     request: Task | None = None
     cause: str = ""
-    subtasks: list["Entry"] = field(default_factory=list)
-    parent: "Entry | None" = None
+    subtasks: list[Entry] = field(default_factory=list)
+    parent: Entry | None = None
     boot: Boot | None = None
     lost_node: str = ""
     details: LogDetails = NO_DETAILS

@@ -18,7 +18,7 @@ from ...text.times import DAY, MINUTE
 from .entry import Entry, InferredEvent
 from .subtasks import CREATION_TASK_TYPES, HA_REQUEST_TYPES
 
-EntryGroup = list[Entry]  # the entries of one line, oldest first
+type EntryGroup = list[Entry]  # the entries of one line, oldest first
 
 MAX_BURST_INTERVAL = 2 * MINUTE  # between consecutive entries of a burst
 MIN_SERIES_LENGTH = 3
@@ -76,7 +76,7 @@ def group_and_limit_entries(
             line_counts[action[0].rank] -= len(lines[position]) - 1
             lines[position] = [action]
 
-    groups = [group for action_lines in lines for group in action_lines]
+    groups = [*action_lines for action_lines in lines]
     groups.sort(key=lambda group: (group[0].rank, group[-1].time), reverse=True)
     important = sum(group[0].rank >= Importance.DISRUPTION for group in groups)
     count = max(limit, min(important, int(limit * MAX_LIMIT_OVERFLOW_RATIO)))
@@ -91,7 +91,7 @@ def _cut_off_groups(
     A line that merges several stops can be newer than a start, which the limit would then cut off.
     """
     shown = groups[:count]
-    shown_entries = {entry for group in shown for entry in group}
+    shown_entries = {*group for group in shown}
     last_start_by_machine = {
         machine: start for machine, stop, start in downtimes if stop in shown_entries
     }
@@ -244,7 +244,7 @@ def _split_into_groups(action: EntryGroup, previous: dict[Entry, Entry]) -> list
     groups = []
     for entries in by_detail.values():
         series = list(_find_regular_series(entries))
-        in_series = {entry for group in series for entry in group}
+        in_series = {*group for group in series}
         groups += series + group_into_bursts([e for e in entries if e not in in_series], previous)
     return groups
 

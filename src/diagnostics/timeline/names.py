@@ -85,9 +85,8 @@ def _fetch_backups_before_deletion(
     since = lifetime.origin.end_time if lifetime.origin else lifetime.start
     since = max(since, history.complete_since)  # before that, the ID may have changed hands
     backups = {
-        backup
+        *fetch_backups(history, lifetime, node, since, deletion.start_time)
         for node in {task.node for task in lifetime.tasks}
-        for backup in fetch_backups(history, lifetime, node, since, deletion.start_time)
     }
     return sorted(
         backups, key=lambda task: (-task.start_time, task.node != deletion.node, task.upid)

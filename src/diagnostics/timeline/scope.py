@@ -101,7 +101,7 @@ class TimelineScope:
     @cached_property
     def machine_tasks(self) -> list[Task]:
         lifetimes = chain.from_iterable(self.lifetimes.values())
-        return [task for lifetime in lifetimes for task in lifetime.tasks]
+        return [*lifetime.tasks for lifetime in lifetimes]
 
     def list_relevant_tasks_since(self, time: float) -> list[Task]:
         """Return the tasks that were active after `time` and may concern the selected machines."""

@@ -208,7 +208,7 @@ def _describe_failed_subtask(
 def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> str:
     first = group[0]
     actor = formatter.format_actor(group[0])
-    subtasks = [subtask for entry in group for subtask in entry.subtasks]
+    subtasks = [*entry.subtasks for entry in group]
     label = f"a {task.label}" if len(group) == 1 else f"{len(group)} {task.label}s"
     route = (
         format_migration_route(subtasks) if any(subtask.target_node for subtask in subtasks) else ""
@@ -238,7 +238,7 @@ def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
     text = f"{event} without a shutdown on record{format_repetitions(group)}"
     if first.boot and first.outlasts_period:
         text += f", and booted again {_format_later_moment(formatter, first, first.boot.time)}"
-    subtasks = [subtask for entry in group for subtask in entry.subtasks]
+    subtasks = [*entry.subtasks for entry in group]
     for event_type, when in WHEN_BY_STOP_TYPE.items():
         if stops := [stop for stop in subtasks if stop.type is event_type]:
             text += f"; {formatter.format_machines(stops)} stopped {when}"
@@ -264,7 +264,7 @@ def _describe_end_of_metrics(formatter: NameFormatter, group: EntryGroup) -> str
 
 def _format_guests_of_nodes(formatter: NameFormatter, group: EntryGroup) -> str:
     """Examples: " and of its guest VM 100 (web)", " and of 12 machines"."""
-    stops = [subtask for entry in group for subtask in entry.subtasks]
+    stops = [*entry.subtasks for entry in group]
     if not stops:
         return ""
     guests = {stop.subject for stop in stops}

@@ -29,7 +29,7 @@ class Step(NamedTuple):
     span: Span  # the time at the new level
 
 
-Steps = dict[Metric, Step]
+type Steps = dict[Metric, Step]
 
 
 def detect_steps(samples: Samples) -> Steps:

@@ -17,7 +17,8 @@ def find_longest_gap(samples: Samples) -> Span | None:
     """Return None if the period has no row at all, or if only single rows are missing."""
     if not samples.starts:
         return None
-    gaps = map(Span, [samples.span.start, *samples.ends], [*samples.starts, samples.span.end])
+    starts, ends = [samples.span.start, *samples.ends], [*samples.starts, samples.span.end]
+    gaps = map(Span, starts, ends, strict=True)
     longest = max(gaps, key=attrgetter("duration"))
     return longest if longest.duration > MAX_UNMENTIONED_ROWS * samples.step else None
 

@@ -16,7 +16,7 @@ from .samples import Metric, UsageSummary
 MAX_EXTRA_MACHINES = 60  # for machines that are only needed to explain peaks
 MAX_MACHINES_PER_BRIEF_PEAK = 8  # their maxima take another request each
 
-Loads = list[tuple[Machine, UsageSummary]]
+type Loads = list[tuple[Machine, UsageSummary]]
 
 
 class PeakMachines(NamedTuple):

@@ -6,7 +6,7 @@ The worker thread that receives a machine's data also summarises it. Responses a
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import add
-from typing import NamedTuple, TypedDict, TypeVar
+from typing import NamedTuple, TypedDict
 
 from ...cluster.history.stretches import REACH_BY_TIMEFRAME
 from ...models import ProxmoxError
@@ -22,8 +22,6 @@ from .peaks import Peak, detect_peaks, rank_peaks
 from .root_disk import RootDisk, parse_root_disk
 from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
 from .silence import detect_silence
-
-T = TypeVar("T")
 
 MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
 
@@ -58,7 +56,7 @@ class Record(NamedTuple):
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
-Records = dict[str, Record]
+type Records = dict[str, Record]
 
 
 class MachineQuery(NamedTuple):
@@ -136,7 +134,7 @@ def fetch_lasting_steps(reader: ClusterReader, period: Span, records: Records) -
     return _fetch_and_parse_rrd(reader, earlier_days, parsers, "changes in usage")
 
 
-def _fetch_and_parse_rrd(
+def _fetch_and_parse_rrd[T](
     reader: ClusterReader,
     period: Span,
     parsers: Mapping[str, Callable[[object], T]],

@@ -20,8 +20,8 @@ MIN_ROWS_TO_CLIP = 4  # in a shorter period, the parts of rows outside it can do
 MIN_GLITCH_RATE = 4 * 1024**3  # bytes per second
 MAX_GLITCH_ROWS = 2  # a reading can be split between two rows
 
-Column = list[float | None]
-ValueCombiner = Callable[[float, float], float]
+type Column = list[float | None]
+type ValueCombiner = Callable[[float, float], float]
 
 
 class Metric(StrEnum):
@@ -51,7 +51,7 @@ class Samples(NamedTuple):
     step: int  # the duration of the coarsest row, or 0 if there are no rows
     span: Span  # the period, extended to whole rows if it is too short for their resolution
 
-    def select_span(self, span: Span) -> "Samples":
+    def select_span(self, span: Span) -> Samples:
         """Return the rows that lie completely within a span."""
         rows = slice(bisect_left(self.starts, span.start), bisect_right(self.ends, span.end))
         values = {metric: column[rows] for metric, column in self.values.items()}
@@ -97,7 +97,7 @@ class UsageSummary(NamedTuple):
         statistic = self.statistics.get(metric)
         return statistic.average * self.running_seconds if statistic else 0
 
-    def with_maxima(self, maxima: "UsageSummary") -> "UsageSummary":
+    def with_maxima(self, maxima: UsageSummary) -> UsageSummary:
         """Return a copy of this summary that takes its peak values from `maxima`.
 
         `maxima` is the summary of the RRD data that was requested with cf=MAX.
@@ -221,7 +221,7 @@ def _discard_glitches(rates: Column) -> Column:
 
 def summarize(samples: Samples) -> UsageSummary:
     """Compute each metric's average and peak. Rows without a value do not count for the average."""
-    durations = list(map(sub, samples.ends, samples.starts))
+    durations = list(map(sub, samples.ends, samples.starts, strict=True))
     statistics = {}
     running_seconds = 0.0
     state_changes = 0
@@ -231,12 +231,12 @@ def summarize(samples: Samples) -> UsageSummary:
             continue
         has_value = [value is not None for value in column]
         weights = list(compress(durations, has_value))
-        average = sum(map(mul, values, weights)) / sum(weights)
+        average = sum(map(mul, values, weights, strict=True)) / sum(weights)
         peak = max(values)
         statistics[metric] = Statistic(average, peak, samples.starts[column.index(peak)])
         if metric is Metric.CPU:
             running_seconds = sum(weights)
-            state_changes = sum(map(ne, has_value, has_value[1:]))
+            state_changes = sum(map(ne, has_value, has_value[1:], strict=False))
     return UsageSummary(
         statistics,
         sum(durations),

@@ -245,7 +245,7 @@ def _describe_predictions(
     for outcome, template in templates.items():
         if group := groups.get(outcome):
             affected = format_names_or_ids([prediction.machine for prediction in group])
-            storages = sorted({name for prediction in group for name in prediction.storages})
+            storages = sorted({*prediction.storages for prediction in group})
             lines.append(
                 template.format(node=node, machines=affected, storages=", ".join(storages))
             )

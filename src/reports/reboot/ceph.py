@@ -41,7 +41,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from .situation import UNKNOWN_TASKS, Advice, Reboot
 
-DaemonsByService = dict[str, list[Daemon] | ProxmoxError]
+type DaemonsByService = dict[str, list[Daemon] | ProxmoxError]
 
 NOUN_BY_SERVICE = {"mon": "monitors", "osd": "OSDs", "mds": "metadata servers"}
 CONSEQUENCE_BY_SERVICE = {
@@ -63,12 +63,7 @@ def explain_ceph_safety(reboot: Reboot) -> Advice:
         return Advice()
     host = fetch_ceph_host(reader)
     daemons_by_service = _fetch_daemons(reader, host, status)
-    daemons = [
-        daemon
-        for response in daemons_by_service.values()
-        if isinstance(response, list)
-        for daemon in response
-    ]
+    daemons = [*response for response in daemons_by_service.values() if isinstance(response, list)]
     in_use = _select_daemons_in_use(daemons, reboot.node)
     prefetch_verdicts(reader, host, (daemon for daemon in in_use if daemon.service != "osd"))
     risks = _explain_risks(reboot, host, status, daemons_by_service)

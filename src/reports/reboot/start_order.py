@@ -28,7 +28,7 @@ def explain_start_order(
     """Return one line for each serving guest that a machine needs at boot."""
     lines = []
     for group in group_by(served, lambda match: match.guest.vm_id).values():
-        names = {name for s in group for name in fetch_dependent_storages(reboot.reader, s.storage)}
+        names = {*fetch_dependent_storages(reboot.reader, s.storage) for s in group}
         dependent = [
             prediction._replace(storages=needed)
             for prediction in predictions

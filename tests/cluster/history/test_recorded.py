@@ -34,7 +34,7 @@ def replay_call(monkeypatch):
 
 def find_subjects(lines, phrase):
     pattern = NODE if phrase == "without a prior shutdown" else MACHINE
-    return {name for line in lines if phrase in line for name in re.findall(pattern, line)}
+    return {*re.findall(pattern, line) for line in lines if phrase in line}
 
 
 @pytest.mark.parametrize("name", STATE_NAMES + PERIOD_NAMES)

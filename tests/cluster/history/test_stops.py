@@ -60,9 +60,7 @@ def replace_machines_and_tasks(
         tasks_by_node = {
             node: sorted(rows, key=lambda task: -task["endtime"]) for node, rows in tasks.items()
         }
-        set_response(
-            "/cluster/tasks", [task for rows in tasks_by_node.values() for task in rows[:25]]
-        )(recorded)
+        set_response("/cluster/tasks", [*rows[:25] for rows in tasks_by_node.values()])(recorded)
         for node in ("pve1", "pve2", "pve3"):
             set_row("/nodes", "node", node, uptime=now - boot_times.get(node, 1_798_000_000))(
                 recorded

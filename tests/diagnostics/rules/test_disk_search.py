@@ -59,7 +59,7 @@ def read_storage_notes():
 
 def list_search_requests(cluster):
     paths = (f"/nodes/pve1/qemu/{vm_id}/config" for vm_id in VM_IDS)
-    return [request for path in paths for request in cluster.requests_to(path)]
+    return [*cluster.requests_to(path) for path in paths]
 
 
 in_both_lists = pytest.mark.parametrize("read", [read_overview, read_storage_notes])

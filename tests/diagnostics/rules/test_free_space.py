@@ -103,7 +103,7 @@ def fill_ceph(step, vm_disks, cephfs_at):
     def free_at(age):
         return 465 + sum(used_at(0) - used_at(age) for used_at in usages.values())
 
-    return [o for n in (1, 2, 3) for o in share_space(free_at, usages, step, node=f"pve{n}")]
+    return [*share_space(free_at, usages, step, node=f"pve{n}") for n in (1, 2, 3)]
 
 
 def test_a_full_ceph_pool_and_the_one_that_grows_give_one_warning(replay, step):
@@ -419,11 +419,8 @@ def test_a_new_disk_does_not_hide_the_nightly_growth_of_a_thin_pool(monkeypatch,
 def test_the_forecast_for_two_namespaces_of_a_fixed_size_needs_only_their_history(monkeypatch):
     def list_paths(daily_growth):
         histories = [
-            override
+            *set_history(name, lambda age: (100, 70 - daily_growth * age / DAY), node="pve1")
             for name in ("pbs", "pbs-lab")
-            for override in set_history(
-                name, lambda age: (100, 70 - daily_growth * age / DAY), node="pve1"
-            )
         ]
         call = build_recorded_call("backup-server/two-namespaces", 0, *histories)
         answer, replay = run_scenario(call, monkeypatch)

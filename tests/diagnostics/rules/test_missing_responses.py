@@ -390,7 +390,7 @@ class ProblemClusterReplay(Replay):
     """
 
     def __init__(self, problems):
-        overrides = [override for problem in problems for override in problem.overrides]
+        overrides = [*problem.overrides for problem in problems]
         super().__init__(build_backup_recording(NOW, QUORATE_CLUSTER, *overrides), at=0)
         self.requested = set()
         self.findings = []  # of the last list_infrastructure call

@@ -48,7 +48,7 @@ def test_the_onboot_option_is_fetched_for_at_most_30_stopped_machines(monkeypatc
         return send(self, request, timeout=timeout)
 
     monkeypatch.setattr(Replay, "send", record_config_requests)
-    machines = [override for vm_id in range(500, 540) for override in add_stopped_vm(vm_id, DAY)]
+    machines = [*add_stopped_vm(vm_id, DAY) for vm_id in range(500, 540)]
     data = call_list_infrastructure(monkeypatch, *machines)
     call_tool("list_infrastructure")
     assert len(paths) == 30

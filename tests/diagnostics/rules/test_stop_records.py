@@ -92,7 +92,7 @@ def back_up_without_disks(at, restart_user=ROOT, restart_delay=12):
 
 def repeat_backups(interval, count, **options):
     times = [-number * interval - HOUR // 2 for number in reversed(range(count))]
-    runs = [override for at in times for override in back_up_without_disks(at, **options)]
+    runs = [*back_up_without_disks(at, **options) for at in times]
     return add_task_at(-20 * DAY, "qmstart", 100), *runs, *set_metrics_until(DAY, 8)
 
 

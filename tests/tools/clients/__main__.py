@@ -46,7 +46,7 @@ CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
 EXPECTED_POSTS = ["/pve2/qemu/106/status/start", "/pve1/qemu/102/status/start"]
 EXPECTED_POSTS += ["/pve1/qemu/105/status/shutdown"]
 
-Answers = tuple[list[str], list[tuple[bool, str]]]  # tool names; (failed, text) per call
+type Answers = tuple[list[str], list[tuple[bool, str]]]  # tool names; (failed, text) per call
 
 
 async def run_command(*command: str, stdin: Any = None, **environ: str) -> str:
@@ -113,7 +113,7 @@ async def run_claude_code() -> Answers:
         options = ("--allowedTools", "mcp__proxmox", "--output-format", "json")
         await run_command("claude", "-p", "Call the tools", *options, **environ)
     names = [tool["name"].split("__") for tool in requests[-1]["tools"]]
-    blocks = [block for message in requests[-1]["messages"] for block in message["content"]]
+    blocks = [*message["content"] for message in requests[-1]["messages"]]
     results = [block for block in blocks if "tool_use_id" in block]
     results.sort(key=itemgetter("tool_use_id"))  # calls run concurrently
     answers = [(result.get("is_error", False), result["content"]) for result in results]

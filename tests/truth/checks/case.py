@@ -58,7 +58,7 @@ class Case:
 
     @property
     def sentences(self) -> list[str]:
-        return [sentence for name in SENTENCE_FIELDS for sentence in self.get_list(name)]
+        return [*self.get_list(name) for name in SENTENCE_FIELDS]
 
     @property
     def is_impaired(self) -> bool:
@@ -92,7 +92,7 @@ class Case:
 
     def sees_all_tasks(self, since: int) -> bool:
         """Whether the call could list every task of the cluster that ended after `since`."""
-        visible = {task for node in self.history.nodes for task in self.list_visible_tasks(node)}
+        visible = {*self.list_visible_tasks(node) for node in self.history.nodes}
         return all(task in visible for task in self.history.tasks if task.span.end >= since)
 
     def admits_reuse(self, vm_id: int | None, time: int) -> bool:

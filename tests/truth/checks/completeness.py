@@ -127,7 +127,7 @@ def check_timeline_is_complete(case: Case) -> Iterator[Fault]:
     window, text = _find_window(case), case.answer.text
     if not window or case.is_impaired or phrases.OMITTED_DISRUPTIONS.search(text):
         return
-    claims = [claim for event in case.events for claim in parse_event(case, event)]
+    claims = [*parse_event(case, event) for event in case.events]
     lists_everything = not phrases.OMITTED_EVENTS.search(text)
     for fact in _list_facts_in_scope(case, window):
         is_required = _is_revealed(case, fact, window) or (
@@ -155,7 +155,7 @@ def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
     """Check that a list of the machines that went down with a node has those that HA recovered."""
     if case.is_impaired or case.selected or not case.period:
         return
-    claims = [claim for event in case.events for claim in parse_event(case, event)]
+    claims = [*parse_event(case, event) for event in case.events]
     stops = [fact for fact in case.history.facts if fact.verb is Verb.DOWN_WITH_NODE]
     lists = [claim for claim in claims if claim.verbs & {Verb.STOP_BEFORE_CRASH, Verb.METRICS_END}]
     times = {fact.span.start for fact in stops if _is_listed(case, lists, fact)}

@@ -47,7 +47,7 @@ def check_claims(
 def check_timeline(case: Case) -> Iterator[Fault]:
     readings = [(event, parse_event(case, event)) for event in case.events]
     for event, claims in readings:
-        others = [claim for other, claims in readings if other is not event for claim in claims]
+        others = [*claims for other, claims in readings if other is not event]
         yield from check_claims(case, event["text"], claims, others)
         yield from _check_fields_agree_with_text(case, event)
         yield from _check_stop_mode_tally(case, event)

@@ -24,7 +24,7 @@ def check_network_silences(case: Case) -> Iterator[Fault]:
             continue
         node, text = row["node"], usage.get("network_silence") or ""
         times = case.parse_times(text)
-        stated = list(map(Span, times[::2], times[1::2]))
+        stated = list(map(Span, times[::2], times[1::2], strict=False))
         earlier = phrases.EARLIER_TIMES.search(text)
         earlier_count = int(earlier["count"]) if earlier else 0
         for reason in _check_statement(case, node, stated, earlier_count):

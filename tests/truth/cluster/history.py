@@ -44,19 +44,19 @@ class Span:
     def has(self, time: float) -> bool:
         return self.start <= time < self.end
 
-    def touches(self, other: "Span") -> bool:
+    def touches(self, other: Span) -> bool:
         return self.start <= other.end and other.start <= self.end
 
-    def contains(self, other: "Span") -> bool:
+    def contains(self, other: Span) -> bool:
         return self.start <= other.start and other.end <= self.end
 
-    def distance(self, other: "Span") -> int:
+    def distance(self, other: Span) -> int:
         return max(self.start - other.end, other.start - self.end, 0)
 
-    def overlap(self, other: "Span") -> int:
+    def overlap(self, other: Span) -> int:
         return max(0, min(self.end, other.end) - max(self.start, other.start))
 
-    def widen(self, seconds: int) -> "Span":
+    def widen(self, seconds: int) -> Span:
         """Return a span that is longer at both ends, or shorter if `seconds` is negative."""
         return Span(self.start - seconds, self.end + seconds)
 

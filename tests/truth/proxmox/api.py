@@ -65,7 +65,7 @@ class Api:
                 return [{"node": name, "quorum_votes": "1"} for name in names]
             case ["cluster", "tasks"]:
                 shares = map(task_lists.list_broadcast_tasks, self.retained.values())
-                return task_lists.render_cluster_tasks([task for share in shares for task in share])
+                return task_lists.render_cluster_tasks([*share for share in shares])
             case ["cluster", "ha", "status", "current"]:
                 return inventory.render_ha_status(history)
             case ["cluster", "backup"]:

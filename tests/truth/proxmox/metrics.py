@@ -12,7 +12,7 @@ HEARTBEAT = 120  # RRDtool fills a gap of up to this many seconds with the next 
 PVESTATD_DELAY = 15  # seconds from a boot to the first measurement
 PRESSURES = ("cpusome", "iosome", "iofull", "memorysome", "memoryfull")
 
-Values = dict[str, float]
+type Values = dict[str, float]
 
 
 def is_measured(history: History, node: str, time: int) -> bool:
@@ -83,9 +83,9 @@ def list_node_segments(history: History, node: str) -> list[Segment]:
 
 def list_changes(history: History, guests: Iterable[Guest]) -> set[int]:
     """Return all times at which a figure of these guests, or of their nodes, can change."""
-    uptimes = [uptime for node in history.nodes.values() for uptime in node.uptimes]
-    silences = [silence for node in history.nodes.values() for silence in node.silences]
-    disconnections = [span for node in history.nodes.values() for span in node.disconnections]
+    uptimes = [*node.uptimes for node in history.nodes.values()]
+    silences = [*node.silences for node in history.nodes.values()]
+    disconnections = [*node.disconnections for node in history.nodes.values()]
     spans: list[Span] = [*uptimes, *silences, *disconnections]
     times = {0, FOREVER, *(uptime.start + PVESTATD_DELAY for uptime in uptimes)}
     for guest in guests:

@@ -131,7 +131,7 @@ def _describe_unreported_osds(status: CephStatus, checks: Row) -> str:
 
 def _describe_checks(checks: Row, hangs: list[Hang]) -> str:
     """List failed health checks. A long list is cut, so those behind a hang come first."""
-    behind_hangs = {name for hang in hangs for name in hang.checks}
+    behind_hangs = {*hang.checks for hang in hangs}
     order = dict.fromkeys([*WORST_CHECKS, *sorted(checks)])
     names = [name for name in order if name in checks]
     names.sort(key=lambda name: checks[name].get("severity") != "HEALTH_ERR")

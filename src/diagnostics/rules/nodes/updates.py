@@ -45,7 +45,7 @@ class PackageRow(TypedDict, total=False):
     ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
 
 
-PackagesByName = dict[str, PackageRow]  # by name
+type PackagesByName = dict[str, PackageRow]  # by name
 
 # To respond, a node opens its package cache, which takes about a second.
 PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
@@ -203,7 +203,7 @@ def _check_running_kernels(
         )
         if match and _parse_version(newest) > _parse_version(match[1]):
             nodes_by_kernels[match[1], newest].append(node)
-    outdated = [node for nodes in nodes_by_kernels.values() for node in nodes]
+    outdated = [*nodes for nodes in nodes_by_kernels.values()]
     advice = inflect(
         outdated,
         "Before you reboot the node, check its reboot advice (list_machines with that node).",

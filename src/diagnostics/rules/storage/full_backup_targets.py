@@ -154,7 +154,7 @@ def fetch_full_targets(
 
 
 def list_affected_storages(targets: list[FullTarget]) -> set[tuple[str, str]]:
-    return {key for target in targets for key in list_node_storages(target.space)}
+    return {*list_node_storages(target.space) for target in targets}
 
 
 def add_full_targets(

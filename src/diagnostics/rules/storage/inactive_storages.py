@@ -55,7 +55,7 @@ THIN_POOL_ADVICE = "If the thin pool has failed its check, repair it as lvmthin(
 
 def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     statuses = context.fetch_storage_statuses()
-    inactive = [storage for status in statuses for storage in status.inactive]
+    inactive = [*status.inactive for status in statuses]
     if not inactive:
         return
     used = context.fetch_used_storages(with_isos=True)

@@ -60,7 +60,7 @@ class Shortage(NamedTuple):
     def concerns(self, storages: list[Storage]) -> bool:
         return _overlap(storages, self.storages)
 
-    def without_good_news(self, too_full: NodeStorages) -> "Shortage":
+    def without_good_news(self, too_full: NodeStorages) -> Shortage:
         """Drop a distant date or a harmless trend if one of the storages is in `too_full`."""
         first, *others = self.storages
         if set(too_full).isdisjoint(list_node_storages(self.storages)):

@@ -229,7 +229,7 @@ def _explain_next_step(
     """Do not advise du in a directory that may be on a dead mount, or that is not what grows."""
     _, group, forecast = shortage
     first = group[0]
-    mounts = [s for status in context.fetch_storage_statuses() for s in status.mounts]
+    mounts = [*status.mounts for status in context.fetch_storage_statuses()]
     if not set(list_node_storages(mounts)).isdisjoint(list_node_storages([first])):
         return UNREADABLE_STORAGE_ADVICE
     if forecast.is_filled_by_others and fetch_zfs_pool_name(context.reader, first, all_storages):
