@@ -10,8 +10,8 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import replace
 
-from ..cluster.guests.config import build_pending_changes_endpoint
 from ..cluster.guests.machines import parse_live_status
+from ..cluster.guests.pending_changes import build_pending_changes_endpoint
 from ..cluster.guests.starts import (
     StartEvidence,
     StartResult,

@@ -6,14 +6,13 @@ Nor is a passed-through disk that is given as /dev/sdX or by an unusual ID, or w
 hookscript. An NVMe disk that Proxmox VE 9.3 does not list never causes a refusal either.
 """
 
-from ..cluster.guests.config import (
+from ..cluster.guests.config import GuestConfig
+from ..cluster.guests.pending_changes import (
     EXISTING_VOLUME,
-    GuestConfig,
-    Volume,
-    VolumeKind,
     build_pending_changes_endpoint,
     parse_config_of_next_start,
 )
+from ..cluster.guests.volumes import Volume, VolumeKind
 from ..cluster.storage.unlisted_disks import fetch_missing_disk_ids
 from ..models import Machine, ProxmoxError
 from ..text.formatting import group_by, join_present, join_truncated

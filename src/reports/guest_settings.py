@@ -5,7 +5,8 @@ IP settings are configured values, and a container can use others. For example, 
 none here, because the API does not show whether cloud-init has applied theirs.
 """
 
-from ..cluster.guests.config import GuestConfig, Interface, fetch_machines_with_configs
+from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
+from ..cluster.guests.networks import Interface
 from ..models import Machine
 from ..text.formatting import join_present, join_truncated
 from ..transport.endpoints import RESOURCES

@@ -9,13 +9,10 @@ of two guests counts once. For hidden guests, see `can_audit_all_guests`.
 from collections import defaultdict
 from typing import NamedTuple
 
-from ..cluster.guests.config import (
-    Volume,
-    build_pending_changes_endpoint,
-    fetch_configs,
-    list_pending_disks,
-)
+from ..cluster.guests.config import fetch_configs
 from ..cluster.guests.machines import CREATION_LOCKS, probe_sees_all_guests
+from ..cluster.guests.pending_changes import build_pending_changes_endpoint, list_pending_disks
+from ..cluster.guests.volumes import Volume
 from ..cluster.storage.shared_space import (
     fetch_storages_in_same_space,
     fetch_zfs_pool_name,

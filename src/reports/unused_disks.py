@@ -6,7 +6,8 @@ volume or its storage may no longer exist.
 
 from collections import Counter, defaultdict
 
-from ..cluster.guests.config import Volume, fetch_machines_with_configs
+from ..cluster.guests.config import fetch_machines_with_configs
+from ..cluster.guests.volumes import Volume
 from ..models import Machine
 from ..text.formatting import MAX_NAMES
 from ..text.names import format_names_or_ids

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from src.cluster.guests.agent import parse_addresses, parse_file_systems
-from src.cluster.guests.config import parse_ip
+from src.cluster.guests.networks import parse_ip
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import Cluster, populate_large_cluster
 from tests.support.faults import delay_response

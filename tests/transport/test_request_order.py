@@ -8,7 +8,8 @@ from operator import methodcaller
 
 import pytest
 
-from src.cluster.disks.disks import CACHED_DISK_LIST, ZFS_POOLS
+from src.cluster.disks.disks import CACHED_DISK_LIST
+from src.cluster.disks.zfs_pools import ZFS_POOLS
 from src.transport.endpoints import NODES
 from src.transport.reader import ClusterReader
 from src.transport.scheduler import PAUSE_AFTER_SLOW_REQUEST

@@ -10,7 +10,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from ..disks.disks import PASSED_THROUGH_GAP_LABEL
-from ..guests.config import is_bind_mount
+from ..guests.volumes import is_bind_mount
 from .backups import fetch_enabled_jobs, job_includes_machine
 
 

@@ -8,13 +8,14 @@ from ...transport.errors import is_unanswered
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
-from ..guests.config import GuestConfig, Volume
+from ..guests.config import GuestConfig
 from ..guests.replication_jobs import (
     REPLICATION_JOBS,
     REPLICATION_STATUS,
     ReplicationJob,
     is_disabled,
 )
+from ..guests.volumes import Volume
 from ..storage.storages import fetch_node_storages
 
 QUICK_RETRIES = 3

@@ -9,7 +9,7 @@ from ...transport.endpoints import CLUSTER_STATUS
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
 from ...transport.values import parse_list, parse_rows
-from ..guests.config import parse_ip
+from ..guests.networks import parse_ip
 from .ceph import CephStatus, is_not_installed
 
 CEPH_TYPES = ("rbd", "cephfs")

@@ -5,14 +5,9 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from ...transport.values import parse_bool, parse_rows
-from .disks import (
-    DeviceTree,
-    DiskRow,
-    ZfsPool,
-    find_named_disks,
-    iter_leaf_devices,
-    iter_zfs_sections,
-)
+from .device_names import DeviceTree, find_named_disks, iter_leaf_devices
+from .disks import DiskRow
+from .zfs_pools import ZfsPool, iter_zfs_sections
 from .zfs_redundancy import LOST_STATES
 
 # Such a group holds a disk and its successor, so it is no mirror.

@@ -4,14 +4,9 @@ import re
 from collections.abc import Iterator
 
 from ...transport.values import parse_bool, parse_rows
-from .disks import (
-    DeviceTree,
-    DiskRow,
-    has_disk,
-    has_unique_serial,
-    iter_leaf_devices,
-    iter_zfs_sections,
-)
+from .device_names import DeviceTree, has_disk, has_unique_serial, iter_leaf_devices
+from .disks import DiskRow
+from .zfs_pools import iter_zfs_sections
 
 REDUNDANT_VDEV_NAME = re.compile(r"(mirror|raidz\d)-\d+")
 LOST_STATES = ("OFFLINE", "FAULTED", "UNAVAIL", "REMOVED")  # a DEGRADED disk is still in use

@@ -14,7 +14,8 @@ from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows
 from ..tasks.task import Task
-from .config import fetch_machines_with_configs, parse_ip, parse_mac
+from .config import fetch_machines_with_configs
+from .networks import parse_ip, parse_mac
 from .quiescing import fetch_quiescing_risks
 
 ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running

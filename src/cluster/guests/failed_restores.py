@@ -18,7 +18,8 @@ from ..history.lifetimes import get_lifetime, may_be_former_machine
 from ..history.runs import fetch_backups
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .config import DeviceKind, GuestConfig, fetch_machines_with_configs
+from .config import GuestConfig, fetch_machines_with_configs
+from .volumes import DeviceKind
 
 LIVE_RESTORE_ERROR = "live-restore failed"  # `pbs_live_restore` in QemuServer.pm
 

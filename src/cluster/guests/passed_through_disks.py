@@ -18,9 +18,11 @@ from typing import NamedTuple
 from ...models import Machine
 from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
-from ..disks.disks import PASSED_THROUGH_GAP_LABEL, DiskRow, find_named_disks, identify_disk
-from .config import Device, DeviceKind, GuestConfig
+from ..disks.device_names import find_named_disks, identify_disk
+from ..disks.disks import PASSED_THROUGH_GAP_LABEL, DiskRow
+from .config import GuestConfig
 from .config_search import fetch_configs_in_pairs
+from .volumes import Device, DeviceKind
 
 DISK_PATH = re.compile(r"/dev/(disk/|sd|nvme)")
 PARTITION_PATH = re.compile(r".*-part\d+|/dev/([a-z]+|\w+\dp)\d+")

@@ -8,7 +8,8 @@ from ...text.formatting import group_by, join_truncated
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ..backups.replication import fetch_replica_nodes
-from ..guests.config import GuestConfig, Volume, VolumeKind
+from ..guests.config import GuestConfig
+from ..guests.volumes import Volume, VolumeKind
 from ..storage.storages import fetch_node_storages
 from .ha_rules import fetch_ha_targets
 

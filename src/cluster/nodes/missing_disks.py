@@ -23,7 +23,7 @@ from ...text.formatting import group_by
 from ...transport.reader import ClusterReader
 from ..backups.included_volumes import fetch_listed_storages
 from ..backups.replication import fetch_nodes_with_replica
-from ..guests.config import Volume, fetch_machines_with_configs
+from ..guests.config import fetch_machines_with_configs
 from ..guests.config_search import (
     MAX_CONFIG_LOOKUPS,
     GuestConfigs,
@@ -31,6 +31,7 @@ from ..guests.config_search import (
     record_unchecked_guests,
 )
 from ..guests.replication_jobs import REPLICATION_JOBS
+from ..guests.volumes import Volume
 from ..storage.storages import fetch_node_storages
 from .ha_rules import fetch_ha_targets, probe_ha_rules_known
 from .nodes import probe_unreachable

@@ -14,7 +14,7 @@ from ...transport.endpoints import CLUSTER_STATUS, NODE_STATUS, RESOURCES, Clust
 from ...transport.errors import OutOfTimeError, WithheldError, is_timeout
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_bool
-from ..disks.disks import ZFS_POOLS
+from ..disks.zfs_pools import ZFS_POOLS
 from ..parsing import parse_node
 
 CONTAINER_LIST: Endpoint[object] = Endpoint("nodes/{node}/lxc", NO_GAP, PROBE_TIMEOUT)

@@ -10,7 +10,8 @@ from ...models import Machine
 from ...text.sanitize import sanitize
 from ...transport.reader import ClusterReader
 from ..guests.agent import build_addresses_endpoint
-from ..guests.config import fetch_config, parse_ip
+from ..guests.config import fetch_config
+from ..guests.networks import parse_ip
 from ..storage.served_storages import fetch_node_by_host, is_same_name, probe_addresses_known
 from .votes import QDEVICE
 

@@ -4,13 +4,9 @@ A boot disk is in the pool ROOT_POOL, or has both a boot partition and ROOT_VOLU
 """
 
 from ...transport.reader import ClusterReader
-from ..disks.disks import (
-    ZFS_POOL,
-    ZFS_POOLS,
-    DiskGroup,
-    DiskRow,
-    fetch_zfs_pools,
-)
+from ..disks.disk_groups import ZFS_POOL, DiskGroup
+from ..disks.disks import DiskRow
+from ..disks.zfs_pools import ZFS_POOLS, fetch_zfs_pools
 from .shared_space import (
     ROOT_POOL,
     build_root_disk,

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
-from ..disks.disks import ZFS_POOLS, DiskRow, fetch_zfs_pools
+from ..disks.disks import DiskRow
+from ..disks.zfs_pools import ZFS_POOLS, fetch_zfs_pools
 from .thin_pools import THIN_POOLS
 
 

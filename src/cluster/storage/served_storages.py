@@ -28,8 +28,10 @@ from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_confi
 from ...transport.values import parse_bool, parse_list
 from ..guests.agent import AddressResponses, fetch_machines_with_address
 from ..guests.bind_mounts import fetch_needed_storages
-from ..guests.config import DeviceKind, fetch_config, fetch_configs, parse_ip
+from ..guests.config import fetch_config, fetch_configs
+from ..guests.networks import parse_ip
 from ..guests.quiescing import MayBeQuiescedError
+from ..guests.volumes import DeviceKind
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")

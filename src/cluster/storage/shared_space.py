@@ -20,7 +20,7 @@ from ...transport.storage_config import DEFAULT_STORAGE, STORAGE_CONFIGS, Storag
 from ...transport.values import parse_int
 from ..ceph.ceph import CEPH_POOLS, fetch_ceph_host
 from ..ceph.storages import CEPH_TYPES, fetch_ceph_pools_by_storage
-from ..disks.disks import ZFS_POOLS, ZfsPoolUsage
+from ..disks.zfs_pools import ZFS_POOLS, ZfsPoolUsage
 from ..parsing import parse_node
 
 # The types that can share a file system, and those that can be on a node's ZFS pool. "" stands for

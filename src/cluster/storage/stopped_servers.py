@@ -9,12 +9,12 @@ from ...models import Machine
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import StorageConfig
-from ..guests.config import parse_ip
 from ..guests.config_search import (
     fetch_first_configs,
     fetch_first_configs_in_turn,
     record_unchecked_guests,
 )
+from ..guests.networks import parse_ip
 from .served_storages import (
     ServedStorage,
     fetch_exporting_node,

@@ -21,7 +21,7 @@ from ...transport.storage_config import (
     parse_pool,
 )
 from ...transport.values import parse_bool
-from ..disks.disks import ZFS_POOLS
+from ..disks.zfs_pools import ZFS_POOLS
 from ..parsing import StorageRow, parse_storage, parse_storage_resource
 
 type StorageEndpoint = Endpoint[list[StorageRow]]

@@ -25,17 +25,13 @@ from typing import NamedTuple
 from ...models import Machine
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ..disks.disks import (
-    CACHED_DISK_LIST,
-    LIVE_DISK_LIST,
-    PASSED_THROUGH_GAP_LABEL,
-    VOLUME_GROUPS,
-    DiskRow,
-    has_device_path,
-)
-from ..guests.config import Device, build_pending_changes_endpoint, list_disks_of_next_start
+from ..disks.device_names import has_device_path
+from ..disks.disk_groups import VOLUME_GROUPS
+from ..disks.disks import CACHED_DISK_LIST, LIVE_DISK_LIST, PASSED_THROUGH_GAP_LABEL, DiskRow
 from ..guests.config_search import fetch_configs_in_pairs
 from ..guests.passed_through_disks import USB_ID_PREFIX, may_lead_to
+from ..guests.pending_changes import build_pending_changes_endpoint, list_disks_of_next_start
+from ..guests.volumes import Device
 from .disk_lists import prefetch_disk_lists
 
 # The kinds of path whose disks Proxmox lists (`get_disks` in Diskmanage.pm). The WWN of an ATA or

@@ -13,15 +13,10 @@ A member of a ZFS pool is not traced by an alias, such as a path in /dev/disk/by
 traced only to a disk with a `by_id_link`. An untraced disk shows only what Proxmox found on it.
 """
 
-from ...cluster.disks.disks import (
-    RECENT_DISK_LIST,
-    ZFS_POOLS,
-    DiskRow,
-    ZfsPool,
-    fetch_zfs_pools,
-    identify_disk,
-)
+from ...cluster.disks.device_names import identify_disk
+from ...cluster.disks.disks import RECENT_DISK_LIST, DiskRow
 from ...cluster.disks.zfs_members import ZfsMember, find_possible_disks, iter_zfs_members
+from ...cluster.disks.zfs_pools import ZFS_POOLS, ZfsPool, fetch_zfs_pools
 from ...cluster.disks.zfs_redundancy import (
     LOST_STATES,
     has_resilvering_disk,

@@ -3,7 +3,7 @@
 import re
 from email.utils import parsedate
 
-from ...cluster.disks.disks import ZfsPool
+from ...cluster.disks.zfs_pools import ZfsPool
 from ...text.formatting import join_truncated, pluralize
 from ...text.sanitize import quote, sanitize
 

@@ -4,7 +4,8 @@ import re
 from typing import NamedTuple
 
 from ...cluster.guests.bind_mounts import fetch_mounted_storages
-from ...cluster.guests.config import VolumeKind, fetch_config, fetch_machines_with_configs
+from ...cluster.guests.config import fetch_config, fetch_machines_with_configs
+from ...cluster.guests.volumes import VolumeKind
 from ...cluster.history.stops import NO_PID_STATUS
 from ...cluster.parsing import parse_machine, parse_node, parse_storage_resource
 from ...cluster.storage.status import probe_active

@@ -12,7 +12,7 @@ from ...cluster.backups.included_volumes import (
     fetch_ids_with_device_paths,
     fetch_machines_outside_jobs,
 )
-from ...cluster.disks.disks import ZFS_POOLS
+from ...cluster.disks.zfs_pools import ZFS_POOLS
 from ...cluster.guests.bind_mounts import (
     fetch_mounted_storages,
     fetch_needed_storages,

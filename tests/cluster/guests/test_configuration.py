@@ -5,13 +5,8 @@ from typing import Any
 import pytest
 
 from src.client import ProxmoxClient
-from src.cluster.guests.config import (
-    GuestConfig,
-    Volume,
-    VolumeKind,
-    fetch_configs,
-    parse_config,
-)
+from src.cluster.guests.config import GuestConfig, fetch_configs, parse_config
+from src.cluster.guests.volumes import Volume, VolumeKind
 from src.models import Machine
 from src.settings import Settings
 from src.transport.reader import ClusterReader

@@ -4,7 +4,8 @@ A bind mount is always reported as excluded, even if other software backs it up.
 """
 
 from ....cluster.backups.included_volumes import ExcludedVolume
-from ....cluster.guests.config import fetch_optional_configs, parse_disk_size, parse_mount_path
+from ....cluster.guests.config import fetch_optional_configs
+from ....cluster.guests.volumes import parse_disk_size, parse_mount_path
 from ....models import Machine
 from ....text.formatting import MAX_NAMES, format_bytes, group_by, inflect, join_truncated
 from ....text.sanitize import quote, sanitize

@@ -10,32 +10,33 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from ....cluster.ceph.storages import fetch_ceph_storages
+from ....cluster.disks.device_names import has_disk, has_unique_serial, is_certain_member
+from ....cluster.disks.disk_groups import (
+    VOLUME_GROUPS,
+    ZFS_POOL,
+    DiskGroup,
+    fetch_disk_groups,
+    probe_all_pool_disks_known,
+)
 from ....cluster.disks.disks import (
     CACHED_DISK_LIST,
     HEALTHY_SMART_STATES,
-    VOLUME_GROUPS,
     WORN_OUT_RATIO,
-    ZFS_POOL,
-    ZFS_POOLS,
-    DiskGroup,
     DiskRow,
-    fetch_disk_groups,
     get_smart_data,
-    has_disk,
-    has_unique_serial,
-    is_certain_member,
     needs_attention,
     parse_disk,
     predicts_own_failure,
-    probe_all_pool_disks_known,
 )
+from ....cluster.disks.zfs_pools import ZFS_POOLS
 from ....cluster.disks.zfs_redundancy import (
     is_needed_by_degraded_vdev,
     iter_redundant_vdevs,
     may_be_lost_or_needed,
 )
-from ....cluster.guests.config import Device, GuestConfig, fetch_machines_with_configs
+from ....cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ....cluster.guests.passed_through_disks import DiskUsers, fetch_disk_users, list_disk_devices
+from ....cluster.guests.volumes import Device
 from ....cluster.storage.boot_disks import (
     BOOT_PARTITIONS,
     probe_boots_from,

@@ -10,17 +10,17 @@ a ZFS storage that is mounted elsewhere, such as at /mnt/tank.
 
 from collections.abc import Iterator
 
-from ....cluster.disks.disks import (
+from ....cluster.disks.device_names import DeviceTree
+from ....cluster.disks.zfs_members import has_reusable_name
+from ....cluster.disks.zfs_pools import (
     FAILED_ZFS_POOL_STATES,
     ZFS_POOLS,
-    DeviceTree,
     ZfsPool,
     fetch_last_known_zfs_pools,
     fetch_nearly_full_zfs_pools,
     fetch_zfs_pools,
     iter_zfs_devices,
 )
-from ....cluster.disks.zfs_members import has_reusable_name
 from ....cluster.disks.zfs_redundancy import (
     find_vdevs_without_redundancy,
     has_resilvering_disk,

@@ -1,12 +1,13 @@
 """What a failed restore means for a VM that it has left without its data, and for its backups."""
 
 from ....cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
-from ....cluster.guests.config import VolumeKind, fetch_configs
+from ....cluster.guests.config import fetch_configs
 from ....cluster.guests.failed_restores import (
     fetch_earlier_failure,
     fetch_vms_left_without_disks,
     find_failed_live_restore,
 )
+from ....cluster.guests.volumes import VolumeKind
 from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Machine
 from ....text.formatting import inflect

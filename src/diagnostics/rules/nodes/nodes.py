@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 from typing import NamedTuple, TypedDict
 
-from ....cluster.disks.disks import ZFS_POOLS
+from ....cluster.disks.zfs_pools import ZFS_POOLS
 from ....cluster.history.boots import (
     fetch_last_shutdown,
     is_shutdown_task,

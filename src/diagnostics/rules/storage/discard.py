@@ -3,7 +3,7 @@
 The remedy is a restart and a trim, so it is left out wherever one of those could do harm.
 """
 
-from ....cluster.disks.disks import probe_zfs_pool_works
+from ....cluster.disks.zfs_pools import probe_zfs_pool_works
 from ....cluster.guests.config import fetch_machines_with_configs
 from ....cluster.storage.storages import has_run_out
 from ....cluster.storage.thin_pools import probe_thin_pool_may_have_problem

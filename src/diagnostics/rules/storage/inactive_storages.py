@@ -8,8 +8,9 @@ or later is assumed to have.
 from collections.abc import Iterator
 
 from ....cluster.guests.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
-from ....cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
+from ....cluster.guests.config import fetch_configs, fetch_machines_with_configs
 from ....cluster.guests.machines import fetch_machines
+from ....cluster.guests.volumes import VolumeKind
 from ....cluster.history.lifetimes import START_TYPES
 from ....cluster.storage.status import probe_may_have_dead_mount
 from ....cluster.storage.stopped_servers import fetch_stopped_servers

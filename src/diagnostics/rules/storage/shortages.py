@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from ....cluster.ceph.ceph import fetch_ceph_status, parse_raw_fullness
 from ....cluster.ceph.storages import CEPH_TYPES, fetch_own_ceph_storages
-from ....cluster.disks.disks import fetch_zfs_pool_usages
+from ....cluster.disks.zfs_pools import fetch_zfs_pool_usages
 from ....cluster.forecast.forecasts import (
     TREND_MIN_USAGE_RATIO,
     Forecast,

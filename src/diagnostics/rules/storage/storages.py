@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
 from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.ceph.storages import CEPH_TYPES
-from ....cluster.disks.disks import (
+from ....cluster.disks.zfs_pools import (
     ZFS_POOLS,
     ZfsPoolUsage,
     fetch_nearly_full_zfs_pools,
@@ -29,7 +29,8 @@ from ....cluster.disks.disks import (
 from ....cluster.forecast.backup_peaks import BackupPeak
 from ....cluster.forecast.forecasts import Forecast, has_good_news
 from ....cluster.guests.bind_mounts import fetch_mounted_storages
-from ....cluster.guests.config import VolumeKind, fetch_configs, fetch_machines_with_configs
+from ....cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ....cluster.guests.volumes import VolumeKind
 from ....cluster.storage.shared_space import (
     ROOT_DISK,
     ROOT_POOL,
