@@ -132,10 +132,8 @@ def create_tls_context(
             f"Correct or unset the environment variable {' or '.join(CA_BUNDLE_VARIABLES)}.",
         ) from None
     context.sslsocket_class = socket_class
-    # Strict mode, the default since Python 3.13, rejects the CAs that Proxmox created before 2026.
+    # Strict mode, which is Python's default, rejects the CAs that Proxmox created before 2026.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Allow trusting a node's certificate without its CA. This is the default since Python 3.13.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

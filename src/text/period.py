@@ -207,8 +207,6 @@ def _parse_clock(match: re.Match[str], zone: tzinfo) -> time:
         if hour > 12:
             raise ValueError(hour)
         hour = hour % 12 + (12 if match["half"].lower() == "pm" else 0)
-    elif hour == 24 and not match["minutes"].strip(":.0"):  # Python accepts 24:00 only since 3.14
-        hour = 0
     offset = "Z" if match["utc"] else match["offset"] or ""
     clock = time.fromisoformat(f"{hour:02}{match['minutes'] or ''}{offset}")
     return clock.replace(tzinfo=clock.tzinfo or zone)
