@@ -1,16 +1,18 @@
-FROM python:3.11-slim
+FROM python:3.15-slim
 
 WORKDIR /app
+
+# The base image has no bytecode, and the server cannot write any at run time.
+RUN python -m compileall -q -j 0 -x '/(site-packages|test)/' /usr/local/lib/python3.15
 
 # Install the dependencies first, so that a change to the source reuses this layer.
 COPY requirements.txt .
 COPY src/constraints.txt src/
 RUN pip install --no-cache-dir --root-user-action=ignore -r requirements.txt -c src/constraints.txt
 
-# Make the files readable for the non-root user, whatever their modes in the checkout. Import all
-# modules to cache their bytecode, because the server cannot write files at run time.
+# Make the files readable for the non-root user, whatever their modes in the checkout.
 COPY src src
-RUN chmod -R a+rX . && python -c "import src.server, src.app.check, src.app.rendering.response"
+RUN chmod -R a+rX . && python -m compileall -q src
 
 USER 10001:10001
 

@@ -1,14 +1,27 @@
-"""The package version: the release number plus a checksum of the code."""
+"""The package version, and the check of Python's version.
+
+Every import of the package runs this module first, and so does its build. The module must therefore
+parse on an older Python, as must `server` and the commands at the top of `tests`.
+"""
+
+import sys
+
+if sys.version_info < (3, 15):  # noqa: UP036 - an older Python gets this far
+    sys.exit(
+        f"mcp-proxmox needs Python 3.15 or later, not {sys.version_info[0]}.{sys.version_info[1]}: "
+        "use python3.15 (py -3.15 on Windows, --python 3.15 with uvx and pipx), and delete its "
+        ".venv if the older Python made one."
+    )
 
 from importlib import metadata
 from pathlib import Path
 from zlib import crc32
 
-RELEASE = "2.2.0"
+RELEASE = "3.0.0"
 SOURCE_DIR = Path(__file__).resolve().parent
 
 
-def _compute_version() -> str:
+def compute_version() -> str:
     """Return the release number with a checksum of the source and its requirements.
 
     pip and pipx upgrade a package only if its version has changed. The checksum lets users who
@@ -21,6 +34,3 @@ def _compute_version() -> str:
     # Text mode normalises line endings, so the checksum is the same on Windows.
     contents = "".join(file.read_text("utf-8") for file in files)
     return f"{RELEASE}+{crc32(contents.encode())}"
-
-
-VERSION = _compute_version()

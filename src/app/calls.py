@@ -1,10 +1,7 @@
 """Run a tool call: load the settings, call the client in a thread, and render the result.
 
-The client and the renderer are imported by the first tool call. Listing the tools needs neither
-module, and importing them at start-up would make the start 25% slower.
+The client and the renderer are imported lazily, because listing the tools needs neither.
 """
-
-from __future__ import annotations
 
 import logging
 import math
@@ -12,7 +9,6 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from functools import lru_cache
 from threading import Event, Lock
-from typing import TYPE_CHECKING
 
 import anyio
 import anyio.to_thread
@@ -25,12 +21,10 @@ from ..models import Action, PowerResult, ProxmoxError
 from ..settings import Settings
 from ..transport.deadlines import POWER_TIMEOUT
 from .progress import Progress, report_progress
+lazy from ..client import Cancelled, ProxmoxClient
+lazy from .rendering.response import RenderedResult, ToolResult, render
 
-if TYPE_CHECKING:
-    from ..client import Cancelled, ProxmoxClient
-    from .rendering.response import RenderedResult, ToolResult
-
-    ClientCall = Callable[[ProxmoxClient, Cancelled], ToolResult]
+type ClientCall = Callable[[ProxmoxClient, Cancelled], ToolResult]
 
 INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
@@ -128,9 +122,12 @@ async def _run_in_thread(call: ClientCall) -> CallToolResult:
 
 
 def _call_and_render(call: ClientCall, cancelled: Cancelled) -> RenderedResult:
-    from .rendering.response import render
-
     return render(call(get_current_client(), cancelled))
+
+
+def import_call_modules() -> None:
+    """Import the renderer and the client now, so that the first call does not wait for them."""
+    _ = render, ProxmoxClient  # the first use of a lazy name imports its module
 
 
 def get_current_client() -> ProxmoxClient:
@@ -143,8 +140,6 @@ def get_current_client() -> ProxmoxClient:
 @lru_cache(maxsize=1)
 def get_or_create_client(settings: Settings) -> ProxmoxClient:
     """Return the ProxmoxClient for `settings`. The client is reused until the settings change."""
-    from ..client import ProxmoxClient
-
     log_settings(settings)
     return ProxmoxClient(settings)
 

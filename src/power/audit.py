@@ -68,10 +68,10 @@ def close_all() -> None:
             audit.close(EXITED_WHILE_WAITING if audit.task else EXITED_BEFORE_RESPONSE)
 
 
-def close_all_and_exit() -> None:
+def close_all_and_exit(status: int) -> None:
     # Hold the lock until the exit. Every action is logged before it is sent, so the lock also keeps
     # other threads from sending a new action.
     with _lock:
         close_all()
         logging.shutdown()  # waits until the lines are written
-        os._exit(0)
+        os._exit(status)

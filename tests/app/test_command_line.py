@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,7 +22,7 @@ def run_main(configured, monkeypatch):
     monkeypatch.setattr(server.mcp, "run", lambda: None)  # as if stdin had ended
     monkeypatch.setattr(server.mcp, "shows_notes", False)
     monkeypatch.setattr(os, "_exit", sys.exit)
-    monkeypatch.setattr(cli, "close_all_and_exit", lambda: None)  # runs in a thread
+    monkeypatch.setattr(cli, "close_all_and_exit", lambda _: None)  # runs in a thread
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     monkeypatch.setattr(sys, "stderr", sys.stderr)  # main changes it
 
@@ -56,6 +57,11 @@ def test_a_flag_has_its_documented_effect(run_main, options, removed, shows_note
 @pytest.mark.parametrize("options", ["--watch-only=yes", "--notes=yes", "--read-only"])
 def test_the_server_does_not_start_with_an_unknown_flag_or_value(run_main, options):
     assert run_main(options)[0] == 2
+
+
+def test_an_exception_gives_status_1_even_if_the_log_is_blocked(run_main, monkeypatch):
+    monkeypatch.setattr(server.mcp, "run", Mock(side_effect=OSError))
+    assert run_main("")[0] == 1
 
 
 def test_the_version_begins_with_the_release(run_main, capfd):

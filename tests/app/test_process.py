@@ -119,6 +119,26 @@ def test_a_settings_error_is_logged_in_utf_8_even_if_stdin_is_closed(
     assert reason in process_result.stderr.decode()
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse such a name")
+def test_an_error_can_name_a_path_that_is_not_utf_8(configured, monkeypatch, tmp_path):
+    folder = tmp_path / os.fsdecode("jos\u00e9".encode("latin-1"))
+    folder.mkdir()
+    (folder / ".env").write_text("PROXMOX_TOKEN_SECRET=secret\nPROXMOX_URL=http://pve.lan")
+    for name in configured:
+        monkeypatch.delenv(name)
+    with Server([sys.executable, str(ROOT / "src/server.py")], cwd=folder) as server:
+        result = server.call_tool("list_machines", expect=Outcome.ERROR)
+        server.close()
+    assert r"jos\udce9/.env" in result["content"][0]["text"]
+
+
+def test_the_exit_status_is_1_after_an_exception(configured):
+    command = build_command("from src.server import mcp; mcp.run = lambda: 1 / 0")
+    result = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
+    assert result.returncode == 1
+    assert "ZeroDivisionError" in result.stderr
+
+
 @pytest.mark.parametrize("stdin", [b"", b'{"jsonrpc": "2.0", "id": 1, "method": "ping"}\n'])
 def test_the_docker_option_is_named_only_if_stdin_closes_before_any_message(
     configured: dict[str, str], stdin: bytes

@@ -1,6 +1,7 @@
 """Test the container image that desktop clients launch, using the real docker client."""
 
 import os
+import re
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
@@ -95,6 +96,22 @@ def test_the_container_writes_only_json_rpc_to_stdout(
     with Server(docker_run_command) as server:
         assert len(server.call_tool("list_machines")["structuredContent"]["machines"]) == 11
         server.close()
+
+
+def test_the_image_has_bytecode_for_every_module_that_a_call_imports(
+    docker_run_command, sample_cluster, tmp_path
+):
+    command = [*docker_run_command[:-1], "-e", "PYTHONVERBOSE=1", IMAGE]
+    log = tmp_path / "log"
+    with log.open("w") as stderr, Server(command, stderr=stderr.fileno()) as server:
+        for tool in ("list_infrastructure", "list_machines"):
+            server.call_tool(tool, since="Monday 02:00")
+        server.call_tool("list_storage")
+        server.call_tool("start_machine", vm_id=106, node="pve2")
+        server.close()
+    files = re.findall(r"# code object from '?([^'\s]+)", log.read_text())
+    assert any("/app/src/__pycache__/client." in file for file in files)
+    assert [file for file in files if file.endswith(".py")] == []
 
 
 def test_docker_stop_ends_a_busy_server_without_sigkill(

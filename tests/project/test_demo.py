@@ -264,13 +264,6 @@ def test_the_python_example_runs_on_the_demo_cluster(monkeypatch, capfd, patienc
     assert "on pve1 is already running. Nothing was sent." in capfd.readouterr().out
 
 
-def test_the_demo_states_the_required_version_if_python_is_too_old(monkeypatch: Patch) -> None:
-    monkeypatch.setattr(install, "find_spec", lambda _: None)
-    monkeypatch.setattr(install.sys, "version_info", (3, 10, 13))
-    with pytest.raises(SystemExit, match=r"needs Python 3\.11 or later"):
-        install.install_and_restart_in_venv()
-
-
 def test_on_windows_the_demo_restarts_as_a_child_process_after_installing(
     monkeypatch: Patch,
 ) -> None:

@@ -14,14 +14,14 @@ from tests.tools import install
 def test_the_installer_prints_a_message_only_if_a_package_is_missing(
     monkeypatch: Patch, capfd: pytest.CaptureFixture[str], is_missing: bool
 ) -> None:
-    call = Mock(side_effect=[int(is_missing), 0, 0])  # check, create .venv, install
+    call = Mock(side_effect=[0, int(is_missing), 0, 0])  # two checks, create .venv, install
     monkeypatch.setattr(install, "PYTHON", sys.executable)
     monkeypatch.setattr(install, "subprocess", Mock(call=call))
     install.install_requirements("tests/requirements.txt")
     output = capfd.readouterr().out
     assert output.startswith("Checking the packages")  # the check can take seconds
     assert ("Installing packages" in output) == is_missing
-    assert call.call_count == (3 if is_missing else 1)
+    assert call.call_count == (4 if is_missing else 2)
 
 
 def test_the_demo_adds_a_time_zone_database_only_on_windows() -> None:

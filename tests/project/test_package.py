@@ -7,14 +7,14 @@ import shutil
 import sys
 import tarfile
 from pathlib import Path
-from subprocess import check_call, check_output
+from subprocess import check_call, check_output, run
 from typing import Any
 from zipfile import ZipFile
 
 import pytest
 from packaging.markers import Marker
 
-from src.version import VERSION
+from src.version import compute_version
 from tests.support.cluster import Cluster
 from tests.support.process import ROOT, Server
 from tests.tools import bundle
@@ -74,8 +74,8 @@ def append_comment(file: Path) -> None:
 
 
 def read_version(checkout: Path) -> str:
-    command = [sys.executable, "-c", "from src.version import VERSION; print(VERSION)"]
-    return check_output(command, cwd=checkout, text=True).strip()
+    script = "from src.version import compute_version; print(compute_version())"
+    return check_output([sys.executable, "-c", script], cwd=checkout, text=True).strip()
 
 
 def test_the_version_changes_with_the_source_and_its_requirements(repository: Path) -> None:
@@ -83,7 +83,7 @@ def test_the_version_changes_with_the_source_and_its_requirements(repository: Pa
     for name in ("src/diagnostics/rules/nodes/ha.py", "requirements.txt", "src/constraints.txt"):
         append_comment(repository / name)
         versions.append(read_version(repository))
-    assert versions[0] == VERSION
+    assert versions[0] == compute_version()
     assert len(set(versions)) == 4
 
 
@@ -137,6 +137,16 @@ def test_uvx_runs_the_newest_commit_with_the_tested_dependencies(
     commit_all(repository)
     newest = read_version(repository)
     assert check_output([*command, "--version"], text=True) == f"mcp-proxmox {newest}\n"
+
+
+def test_the_build_fails_at_once_on_an_older_python(repository):
+    """pip 23.2 does not stop at `requires-python`, but tries old dependencies for many minutes."""
+    version_file = repository / "src/version.py"
+    version_file.write_text(version_file.read_text().replace("< (3, 15)", "< (4,)"))
+    command = [str(Path(UVX).with_name("uv")), "build", "--wheel"]
+    result = run(command, cwd=repository, capture_output=True, text=True, check=False)
+    assert result.returncode
+    assert "mcp-proxmox needs Python 3.15 or later" in result.stderr
 
 
 def test_the_wheel_built_from_the_sdist_has_every_source_file(repository: Path) -> None:

@@ -6,9 +6,12 @@ from typing import Any, NamedTuple
 
 import anyio
 import pytest
+lazy from jsonschema.validators import extend, validator_for
+lazy from mcp import Client
 
 from tests.support.outcomes import Outcome, assert_outcome
 from tests.support.secret import SECRET
+lazy from src import server
 
 Patch = pytest.MonkeyPatch
 
@@ -29,10 +32,6 @@ _valid_values: set[tuple[int, str]] = set()  # the ID of a field's schema, and a
 @cache
 def _get_output_validator(tool: str) -> Any:
     """Return the JSON Schema validator for a tool's output, cached because compiling is slow."""
-    from jsonschema.validators import extend, validator_for
-
-    from src import server
-
     schemas = {
         definition.name: definition.output_schema for definition in anyio.run(server.mcp.list_tools)
     }
@@ -61,10 +60,6 @@ def call_tool(
     `mode` selects the protocol version. Desktop clients use "legacy". The test fails unless the
     call ends as `expect` says.
     """
-    # These imports take a second. At module level, they would delay pytest's other workers.
-    from mcp import Client
-
-    from src import server
 
     async def call() -> Any:
         async with Client(server.mcp, mode=mode, validate_tool_results=False) as client:

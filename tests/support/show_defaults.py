@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.replay import Replay, Source
+lazy from tests.support.transcripts import get_healthy_answers  # pytest must rewrite it first
 
 PROPERTY = "responses"
 
@@ -38,9 +39,6 @@ def format_sources(replays: list[Replay]) -> str:
 
 @pytest.fixture(autouse=True)
 def _report_sources(request: pytest.FixtureRequest) -> Iterator[None]:
-    # Importing this at the top would keep pytest from rewriting its assertions.
-    from tests.support.transcripts import get_healthy_answers
-
     get_healthy_answers()  # now, so that its requests do not count for the test
     with pytest.MonkeyPatch.context() as patch:
         replays = collect_replays(patch)

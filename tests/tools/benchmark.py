@@ -37,6 +37,9 @@ REPEATED_ROUNDS = 20
 PAUSED_ROUNDS = 10  # even, because every second overview finds the task lists in the cache
 # The baseline for the start time: the SDK alone, configured as in this server.
 EMPTY_SERVER_SCRIPT = "from mcp.server import MCPServer; MCPServer(log_level=None).run()"
+COMMAND_SCRIPT = "from src.command import main; main()"  # what the installed command runs
+START_ROUNDS = 20
+FIRST_CALL_PAUSE = 1  # seconds
 CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machines, tool, arguments
     (16, 400, "list_machines", {"name": "app-0016"}),
     (16, 400, "list_machines", {"name": "app-0003"}),  # stopped, so other guests are searched
@@ -68,9 +71,24 @@ def start_server(checkout: Path, environ: dict[str, str], *python_args: str) -> 
     return Server([python, *(python_args or ("-m", "src.server"))], environ, cwd=checkout)
 
 
-def start_and_list_tools(checkout: Path, environ: dict[str, str], *python_args: str) -> None:
+def measure_start(checkout: Path, environ: dict[str, str], *python_args: str) -> dict[str, float]:
+    """Return the cost of a server's start, until it has answered tools/list."""
+    started = time.perf_counter()
     with start_server(checkout, environ, *python_args) as server:
         server.request("tools/list")
+        return {
+            "time": 1000 * (time.perf_counter() - started),
+            "CPU time": 1000 * sum(psutil.Process(server.process.pid).cpu_times()[:2]),
+            "memory (MiB)": read_peak_memory(server.process.pid) / 1024**2,
+        }
+
+
+def measure_first_list(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
+    """Return the cost of the first call, which follows tools/list after a pause."""
+    with start_server(checkout, environ) as server:
+        server.request("tools/list")
+        time.sleep(FIRST_CALL_PAUSE)
+        return measure_call(server, "list_machines")
 
 
 def start_and_list_machines(checkout: Path, environ: dict[str, str]) -> None:
@@ -124,6 +142,13 @@ def print_row(label: str, rounds: Sequence[Sequence[float]]) -> None:
     print(row, flush=True)
 
 
+def print_figures(label: str, runs: Sequence[Callable[[], dict[str, float]]]) -> None:
+    """Call the functions alternately, and print a row for each figure that they return."""
+    rounds = [[run() for run in runs] for _ in range(START_ROUNDS + 1)][1:]
+    for name in rounds[0][0]:
+        print_row(f"{label}: {name}", [[figures[name] for figures in row] for row in rounds])
+
+
 def measure_headline_times(checkouts: list[Path]) -> None:
     """Print the cost of the two main lists, both after a pause and repeated at once.
 
@@ -156,13 +181,18 @@ def measure_headline_times(checkouts: list[Path]) -> None:
 
 
 def measure_startup_times(checkouts: list[Path]) -> None:
-    with serve_in_subprocess(1, 0, LATENCY) as environ:
-        runs = [partial(start_and_list_tools, checkout, environ) for checkout in checkouts]
-        print_row("start to the tools/list response", measure_times(runs))
-        runs = [runs[0], partial(start_and_list_tools, ROOT, environ, "-c", EMPTY_SERVER_SCRIPT)]
-        print_row("the same, against an empty SDK server", measure_times(runs))
+    with serve_in_subprocess(1, 25, LATENCY) as environ:
+        starts = [partial(measure_start, checkout, environ) for checkout in checkouts]
+        command_start = partial(measure_start, ROOT, environ, "-c", COMMAND_SCRIPT)
+        empty_start = partial(measure_start, ROOT, environ, "-c", EMPTY_SERVER_SCRIPT)
+        if len(checkouts) > 1:
+            print_figures("start", starts)
+        print_figures("start / empty SDK server", [starts[0], empty_start])
+        print_figures("installed command / empty SDK server", [command_start, empty_start])
+        calls = [partial(measure_first_list, checkout, environ) for checkout in checkouts]
+        print_figures("first list_machines", calls)
         runs = [partial(start_and_list_machines, checkout, environ) for checkout in checkouts]
-        print_row("start to the first list_machines", measure_times(runs))
+        print_row("start and list_machines without a pause", measure_times(runs, START_ROUNDS))
 
 
 def measure_call_times(checkouts: list[Path]) -> None:
@@ -272,12 +302,16 @@ def main() -> None:
     mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
     mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
     parser.add_argument("--headline", action="store_true", help="measure only the headline figures")
+    parser.add_argument("--start", action="store_true", help="measure only the start")
     parser.add_argument("--growth", action="store_true", help="measure only how the cost grows")
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
 
     checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
+    if options.start:
+        measure_startup_times(checkouts)
+        return
     if options.growth:
         measure_growth(checkouts)
         return

@@ -12,7 +12,6 @@ from typing import Any
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from src import server
-from src.version import VERSION
 from tests.support.process import ROOT
 
 FILE_NAME = "mcp-proxmox.mcpb"
@@ -61,7 +60,7 @@ def build_manifest() -> dict[str, Any]:
         "manifest_version": "0.4",
         "name": "mcp-proxmox",
         "display_name": server.mcp.title,
-        "version": VERSION,
+        "version": server.mcp.version,
         "description": server.mcp.description,
         "author": {"name": "mcp-proxmox"},
         "server": {

@@ -1,7 +1,6 @@
 """Install the dependencies of the tests, the demo and the bundle, using only the stdlib."""
 
 import os
-import platform
 import signal
 import subprocess
 import sys
@@ -29,12 +28,12 @@ def install_and_restart_in_venv() -> None:
 
 def install_requirements(requirements: str) -> None:
     """Install any missing requirements in .venv."""
-    if sys.version_info < (3, 11):  # noqa: UP036, because an older Python may get this far
-        sys.exit(
-            f"This needs Python 3.11 or later, and this is {platform.python_version()}. If you "
-            "have a newer one, start it by its name, such as python3.13."
-        )
     pip = [PYTHON, "-m", "pip", "install", "--quiet", "--requirement", str(PROJECT / requirements)]
+    if os.path.lexists(PYTHON) and not _can_run_project(PYTHON):
+        sys.exit(
+            f"{PROJECT / '.venv'} was made with a Python that is too old or no longer installed. "
+            "Delete that folder, and run this command again."
+        )
     if os.path.exists(PYTHON):
         print("Checking the packages in .venv ...", flush=True)
         # Without an index, pip succeeds only if nothing is missing.
@@ -44,6 +43,11 @@ def install_requirements(requirements: str) -> None:
     if not (IS_WINDOWS and os.path.exists(PYTHON)):  # Windows cannot replace it while it runs
         _run(sys.executable, "-m", "venv", str(PROJECT / ".venv"))
     _run(*pip)
+
+
+def _can_run_project(python: str) -> bool:
+    command = [python, "-c", "import src"]  # which checks Python's version
+    return os.path.exists(python) and not subprocess.call(command, cwd=PROJECT, stderr=DEVNULL)
 
 
 def _run(*command: str) -> None:

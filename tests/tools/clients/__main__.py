@@ -2,7 +2,7 @@
 
 Each client lists the tools and calls them on its own fake cluster, and one line reports whether it
 got the expected answers. The clients are installed in a temporary directory, which takes a minute
-or two and requires npm, Node.js 22.19 or later, and chromium on the PATH.
+or two and requires npm, Node.js 26, and chromium on the PATH.
 """
 
 import asyncio
