@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from fakepve.pytest_plugin import _serve
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, stop_serving_in_thread
 
 PEM = serialization.Encoding.PEM
 PROXMOX_CA_SUBJECT = "CN=Proxmox Virtual Environment,O=PVE Cluster Manager CA"
@@ -72,4 +72,5 @@ def serve_with_certificate(certificate: Certificate, *chain: Certificate) -> Ite
 def serve_with_certificate_files(certificate: str, key: str) -> Iterator[Cluster]:
     server = _serve({"user": "root@pam", "password": "", "time_scale": 0}, (certificate, key))
     yield Cluster(server.pve)
+    stop_serving_in_thread(server.pve)
     server.stop()

@@ -331,9 +331,27 @@ async def serve_cluster(
         certificate, key, _ = make_cert(folder, hosts=names)
         cluster.pve.host, cluster.pve.port = listen, 0
         await cluster.pve.start(certificate, key)
-        cluster.pve.runner._shutdown_timeout = 0.1
         try:
             environ = cluster.environ(certificate)
             yield environ | {"PROXMOX_URL": f"https://{name}:{cluster.pve.port}"}
         finally:
-            await cluster.pve.stop()
+            await stop_serving(cluster.pve)
+
+
+def _get_listener(pve: FakePve) -> asyncio.Server:
+    (site,) = pve.runner.sites
+    return site._server
+
+
+async def stop_serving(pve: FakePve) -> None:
+    """Stop a fake at once, and close the sockets that would wait for a client's TLS shutdown."""
+    listener = _get_listener(pve)
+    pve.runner._shutdown_timeout = 0.1  # a hanging request would get 30 s
+    await pve.stop()
+    listener.abort_clients()
+    await listener.wait_closed()
+
+
+def stop_serving_in_thread(pve: FakePve) -> None:
+    """Like `stop_serving`, for a fake that runs in a thread of its own."""
+    asyncio.run_coroutine_threadsafe(stop_serving(pve), _get_listener(pve).get_loop()).result()
