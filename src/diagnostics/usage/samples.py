@@ -5,6 +5,7 @@ from collections.abc import Callable
 from enum import StrEnum, auto
 from itertools import compress
 from operator import add, mul, ne, sub
+from statistics import median
 from types import NoneType
 from typing import Any, NamedTuple
 
@@ -19,6 +20,9 @@ MIN_ROWS_TO_CLIP = 4  # in a shorter period, the parts of rows outside it can do
 # the VM's start then appears in the next minute.
 MIN_GLITCH_RATE = 4 * 1024**3  # bytes per second
 MAX_GLITCH_ROWS = 2  # a reading can be split between two rows
+# A VM's memory on the node omits huge pages. It says nothing about the guest if it is usually less
+# than this fraction of the guest's own figure.
+MIN_ON_NODE_RATIO = 0.5
 
 type Column = list[float | None]
 type ValueCombiner = Callable[[float, float], float]
@@ -201,10 +205,23 @@ def _combine_columns(combine: ValueCombiner, first: Column, second: Column) -> C
 def _choose_vm_memory(memory: Column, on_node: Column) -> Column:
     """Return a VM's memory inside the guest, or on the node if the guest mostly reported none.
 
-    Proxmox records the node's figure whenever the guest reports none, as during its boot.
+    Proxmox records the node's figure whenever the guest reports none, as during its boot. Such a
+    row counts for the guest only if it is below the guest's median, as when a VM no longer boots.
     """
     inside = [None if a == b else a for a, b in zip(memory, on_node, strict=True)]
-    return inside if 2 * inside.count(None) <= len(memory) + memory.count(None) else on_node
+    if inside == memory:
+        return inside
+    reported = [used for used in inside if used is not None]
+    if ratios := [b / a for a, b in zip(inside, on_node, strict=True) if a and b]:
+        if median(ratios) < MIN_ON_NODE_RATIO:
+            return inside
+        usual = median(reported)
+        inside = [
+            recorded if recorded and recorded < usual else used
+            for recorded, used in zip(memory, inside, strict=True)
+        ]
+    omitted_rows = inside.count(None) - memory.count(None)
+    return inside if omitted_rows <= len(reported) else on_node
 
 
 def _discard_glitches(rates: Column) -> Column:

@@ -1,0 +1,79 @@
+"""Test a VM's past memory if its guest reported a figure in only a part of the period."""
+
+import pytest
+
+from src.diagnostics.usage.samples import Metric, parse_samples, summarize
+from tests.support.cluster import GIB
+from tests.support.overrides import set_response
+from tests.support.rrd import MIB, UNLIMITED_SPAN
+from tests.support.scenarios import NOW
+
+# Each state has `mem` and `memhost`, which are equal if the guest reports nothing.
+LINUX = (2 * GIB, 3 * GIB)
+WINDOWS, WINDOWS_BOOT = (2 * GIB, 8 * GIB), (8 * GIB, 8 * GIB)
+NO_BOOT = (46 * MIB, 46 * MIB)
+HUGE_PAGES = (2 * GIB, 46 * MIB)
+BEFORE_UPGRADE = (2 * GIB, None)
+
+
+def build_rows(states):
+    """Return a row for each state, one minute apart, up to the present."""
+    return [
+        {"time": NOW - 60 * age, "cpu": 0.1, "maxcpu": 2, "mem": inside, "memhost": on_node}
+        for age, (inside, on_node) in zip(reversed(range(len(states))), states, strict=True)
+    ]
+
+
+def summarize_memory(states):
+    """Return the average, the peak, and whether they are called the node's figures."""
+    summary = summarize(parse_samples(build_rows(states), UNLIMITED_SPAN))
+    average, peak, _ = summary.statistics[Metric.MEMORY]
+    return average, peak, summary.is_memory_on_node
+
+
+def test_the_memory_of_a_vm_that_no_longer_boots_has_fallen(ask):
+    rows = build_rows([LINUX] * 40 + [NO_BOOT] * 20)
+    responses = [
+        set_response(f"/nodes/pve1/qemu/100/rrddata?timeframe={timeframe}", rows)
+        for timeframe in ("hour", "week")
+    ]
+    answer = ask(*responses, tool="list_machines", name="100", since="1h")
+    assert (
+        "memory fell from 2.0 GiB to 46.0 MiB at 18:43 and stayed there, average 1.3 GiB"
+    ) in answer.text
+
+
+@pytest.mark.parametrize("failed_rows", [2, 8])
+def test_a_windows_vm_that_no_longer_boots_keeps_the_figure_of_its_guest(failed_rows):
+    states = [WINDOWS_BOOT, *[WINDOWS] * 4, *[NO_BOOT] * failed_rows]
+    average = (4 * 2 * GIB + failed_rows * 46 * MIB) / (4 + failed_rows)
+    assert summarize_memory(states) == (pytest.approx(average), 2 * GIB, False)
+
+
+def test_the_boot_of_a_windows_vm_does_not_raise_its_memory():
+    assert summarize_memory([WINDOWS, WINDOWS_BOOT, WINDOWS]) == (2 * GIB, 2 * GIB, False)
+
+
+@pytest.mark.parametrize("unreported_rows", [2, 8])
+def test_the_figure_of_the_node_is_not_used_with_huge_pages(unreported_rows):
+    states = [HUGE_PAGES] * 4 + [NO_BOOT] * unreported_rows
+    assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
+
+
+def test_one_row_with_a_high_figure_of_the_node_does_not_rule_out_huge_pages():
+    states = [LINUX, HUGE_PAGES, HUGE_PAGES, NO_BOOT]
+    assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
+
+
+def test_rows_from_proxmox_8_do_not_rule_out_huge_pages():
+    states = [BEFORE_UPGRADE, BEFORE_UPGRADE, NO_BOOT]
+    assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
+
+
+def test_a_guest_that_rarely_reports_keeps_the_high_and_the_low_figures_of_the_node():
+    states = [LINUX, *[(GIB, GIB), (5 * GIB, 5 * GIB)] * 4]
+    assert summarize_memory(states) == (3 * GIB, 5 * GIB, True)
+
+
+def test_a_guest_that_never_reports_has_the_figure_of_the_node():
+    assert summarize_memory([WINDOWS_BOOT] * 3) == (8 * GIB, 8 * GIB, True)
