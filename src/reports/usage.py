@@ -13,6 +13,7 @@ from ..diagnostics.usage.network_silence import describe_network_silences
 from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
 from ..diagnostics.usage.silence import build_silence
+from ..diagnostics.usage.table import format_usage_table
 from ..models import Usage
 from ..text.period import Span
 from ..transport.connection import parse_node_from_path
@@ -64,7 +65,9 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     hosts = {run.node for run in runs if period.overlap(run.start, run.end)}
     node = selection.filters.whole_node
     nodes = {node} if node else reader.nodes.keys() & hosts.union(m.node for m in machines)
-    analysis = fetch_analysis(history, period, nodes, selection.all_machines, machines)
+    analysis = fetch_analysis(
+        history, period, nodes, selection.all_machines, machines, selection.has_few_machines
+    )
     usage_by_path = fetch_usage(reader, period, analysis.machines)
     stopped_ids = fetch_stopped_before(history, machines, period.start)
     times = reader.fetch_time_formatter()
@@ -73,20 +76,23 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
     measured = []
     for machine in machines:
         if usage := usage_by_path.get(machine.path):
-            summary = analysis.machines[machine.path].summary
+            record = analysis.machines[machine.path]
+            summary = record.summary
             usage.running_share = fetch_running_share(
                 history, machine, summary, machine.vm_id in stopped_ids
             )
             if usage.running_share is None and usage.coverage and not summary.running_seconds:
                 usage.may_have_run = True
-            root_disk = analysis.machines[machine.path].root_disk
+            root_disk = record.root_disk
             if root_disk and machine.type == "lxc" and selection.has_few_machines:
                 usage.root_disk_first = build_measurement(root_disk.first, times)
                 usage.root_disk_last = build_measurement(root_disk.last, times)
-            silence = analysis.machines[machine.path].silence
+            silence = record.silence
             # A container on ZFS never shows disk I/O. Coarse rows can hide a stop before a backup.
             if silence and machine.type == "qemu" and not machine.runs_only_for_backup:
                 usage.silence = build_silence(silence, times)
+            if table := format_usage_table(machine, record, period, times):
+                details.usage_tables.append(table)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)
 

@@ -24,15 +24,35 @@ class TimeFormatter:
     def format_now(self) -> str:
         """Format the current time in full. Example: Fri 2026-12-25 19:44 CET."""
         now = self.to_local(self.now)
-        return f"{WEEKDAYS[now.weekday()]} {now:%Y-%m-%d %H:%M} {now.tzname()}"
+        return f"{self.format_full_date(self.now)} {now:%H:%M} {now.tzname()}"
 
     def format(self, time: float) -> str:
         """Format a time. Examples: 18:05, Thu 23:41, 2026-12-10 23:41."""
-        return f"{self._format_day(time)} {self._format_clock(time)}".lstrip()
+        return f"{self._format_day(time)} {self.format_clock(time)}".lstrip()
 
     def format_date(self, time: float) -> str:
         """Format only the date. Example: 2026-12-10."""
         return self.to_local(time).date().isoformat()
+
+    def format_full_date(self, time: float) -> str:
+        """Format a date with its weekday. Example: Thu 2026-12-10."""
+        return f"{WEEKDAYS[self.to_local(time).weekday()]} {self.format_date(time)}"
+
+    def format_full(self, time: float) -> str:
+        """Format a time with its weekday and date. Example: Thu 2026-12-10 23:41."""
+        return f"{self.format_full_date(time)} {self.format_clock(time)}"
+
+    def format_clock(self, time: float) -> str:
+        """Format the time of day.
+
+        The time zone's name is added if the UTC offset at `time` differs from the current offset,
+        or if a clock change repeats that time of day.
+        """
+        local = self.to_local(time)
+        twin = local.replace(fold=1 - local.fold)
+        if local.utcoffset() == twin.utcoffset() == self.to_local(self.now).utcoffset():
+            return f"{local:%H:%M}"
+        return f"{local:%H:%M} {local.tzname()}"
 
     def format_for_command(self, time: float) -> str:
         """Format a time as an argument of a command. Example: 2026-12-10 23:41."""
@@ -40,7 +60,7 @@ class TimeFormatter:
 
     def format_with_day(self, time: float) -> str:
         """Format a time that follows one from another day. Examples: today 18:05, Thu 23:41."""
-        return f"{self._format_day(time) or 'today'} {self._format_clock(time)}"
+        return f"{self._format_day(time) or 'today'} {self.format_clock(time)}"
 
     def format_with_age(self, time: float) -> str:
         """Format a past time with its age. Example: Thu 23:41 (20 h ago)."""
@@ -51,7 +71,7 @@ class TimeFormatter:
         if start // MINUTE == end // MINUTE:
             return self.format(start)
         if self.to_local(start).date() == self.to_local(end).date():
-            return f"{self.format(start)} {joiner} {self._format_clock(end)}"
+            return f"{self.format(start)} {joiner} {self.format_clock(end)}"
         return f"{self.format_with_day(start)} {joiner} {self.format_with_day(end)}"
 
     def format_range(self, times: Iterable[float]) -> str:
@@ -62,7 +82,7 @@ class TimeFormatter:
 
     def format_moment(self, time: float, is_estimate: bool = False) -> str:
         """Format a time with its prepositions. Examples: at about 18:05, on 2026-12-27 at 23:41."""
-        clock = f"at {'about ' if is_estimate else ''}{self._format_clock(time)}"
+        clock = f"at {'about ' if is_estimate else ''}{self.format_clock(time)}"
         day = self._format_day(time)
         return f"on {day} {clock}" if day else clock
 
@@ -95,18 +115,6 @@ class TimeFormatter:
         if days_ago == 0:
             return ""
         return WEEKDAYS[day.weekday()] if 0 < days_ago < 7 else self.format_date(time)
-
-    def _format_clock(self, time: float) -> str:
-        """Format the time of day.
-
-        The time zone's name is added if the UTC offset at `time` differs from the current offset,
-        or if a clock change repeats that time of day.
-        """
-        local = self.to_local(time)
-        twin = local.replace(fold=1 - local.fold)
-        if local.utcoffset() == twin.utcoffset() == self.to_local(self.now).utcoffset():
-            return f"{local:%H:%M}"
-        return f"{local:%H:%M} {local.tzname()}"
 
     def _format_ages(self, first: float, last: float) -> str:
         if last > self.now + MINUTE:

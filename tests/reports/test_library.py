@@ -222,7 +222,7 @@ def test_a_report_has_no_layout_in_its_fields(start_cluster, method):
 def test_a_list_without_a_node_has_no_section_on_a_reboot(start_cluster):
     start_cluster()
     titles = [section.title for section in ProxmoxClient().get_all_machines().layout.after_rows]
-    assert titles == ["Problems", "Load", "Notes", "Not checked"]
+    assert titles == ["Usage over time", "Problems", "Load", "Notes", "Not checked"]
 
 
 def test_an_empty_node_finds_a_machine_by_its_id_only_for_reading(proxmox):

@@ -1,1 +1,1 @@
-"""Resource usage in a past period, from Proxmox's RRD data: averages, peaks and rankings."""
+"""Resource usage in a past period, from RRD data: averages, peaks, rankings and tables."""

@@ -47,14 +47,21 @@ def fetch_analysis(
     nodes: Collection[str],
     all_machines: list[Machine],
     selected: list[Machine],
+    for_tables: bool = False,
 ) -> UsageAnalysis:
-    """Return the usage of the nodes and the selected machines, and the nodes' load peaks."""
+    """Return the usage of the nodes and the selected machines, and the nodes' load peaks.
+
+    With `for_tables`, the records of the selected machines keep their samples.
+    """
     reader = history.reader
     node_records, ranked_peaks = fetch_node_records(reader, period, nodes)
     peaks = sorted(ranked_peaks[:MAX_EXPLAINED_PEAKS], key=lambda peak: peak.span)
     groups = [fetch_peak_machines(history, all_machines, peak) for peak in peaks]
 
-    queries = {m.path: fetch_machine_query(history, m, period, peaks) for m in selected}
+    queries = {
+        m.path: fetch_machine_query(history, m, period, peaks)._replace(for_table=for_tables)
+        for m in selected
+    }
     for machine in choose_machines_to_fetch(groups, queries):
         span = Span(peaks[0].span.start, max(peak.span.end for peak in peaks))
         queries[machine.path] = fetch_machine_query(history, machine, span, peaks)

@@ -20,6 +20,7 @@ METRIC_LABELS = {
 }
 LABELS = METRIC_LABELS | {Metric.CORES: "CPU", Metric.MEMORY_RATIO: "memory"}
 FRACTION_METRICS = (Metric.CPU, Metric.IO_WAIT, Metric.MEMORY_RATIO)
+FRACTION_DIGITS = 4
 NEARLY_ALL = 0.97  # of a period
 ON_NODE = "on the node"
 MIN_MEMORY_DIFFERENCE = 512 * 1024**2  # inside a VM and on its node; QEMU itself needs some memory
@@ -33,7 +34,7 @@ def build_usage(summary: UsageSummary, steps: Steps, period: Span, times: TimeFo
     fields: dict[str, Any] = {}
     for metric in METRIC_LABELS.keys() & summary.statistics.keys():
         average, peak, peak_time = summary.statistics[metric]
-        digits = 4 if metric in FRACTION_METRICS else None
+        digits = FRACTION_DIGITS if metric in FRACTION_METRICS else None
         fields[f"{metric}_average"] = round(average, digits)
         if step := steps.get(metric):
             since = int(step.span.start)

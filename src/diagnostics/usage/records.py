@@ -20,7 +20,7 @@ from .gaps import find_longest_gap
 from .network_silence import NetworkSilences, detect_network_silences
 from .peaks import Peak, detect_peaks, rank_peaks
 from .root_disk import RootDisk, parse_root_disk
-from .samples import UsageSummary, ValueCombiner, parse_samples, summarize
+from .samples import Samples, UsageSummary, ValueCombiner, parse_samples, summarize
 from .silence import detect_silence
 
 MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
@@ -53,6 +53,8 @@ class Record(NamedTuple):
     silence: Span | None = None
     network_silences: NetworkSilences | None = None  # only of a node
     longest_gap: Span | None = None  # only of a node
+    samples: Samples | None = None  # only for a usage table
+    maxima: Samples | None = None  # only for a usage table, if the samples are coarse
 
 
 # By API path. A node or machine is omitted if the request for its RRD data fails.
@@ -65,11 +67,13 @@ class MachineQuery(NamedTuple):
     Attributes:
         created: Older RRD rows belong to an earlier machine with the same ID.
         during_peaks: For each load peak, the time that the machine spent on the peak's node.
+        for_table: Whether the record keeps its samples, from which the usage table is built.
     """
 
     span: Span
     created: float
     during_peaks: dict[Peak, Span]
+    for_table: bool = False
 
 
 def fetch_node_records(
@@ -170,14 +174,15 @@ def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
 
 
 def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
-    samples = parse_samples(data, query.span, combine, query.created)
+    samples = parse_samples(data, query.span, combine, query.created, query.for_table)
     # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
     during_peaks = {
         peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
     }
     root_disk = parse_root_disk(data, query.span, query.created)
     silence = detect_silence(samples)
-    return Record(summarize(samples), detect_steps(samples), during_peaks, root_disk, silence)
+    record = Record(summarize(samples), detect_steps(samples), during_peaks, root_disk, silence)
+    return record._replace(samples=samples) if query.for_table else record
 
 
 def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
@@ -188,4 +193,4 @@ def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
         for peak, summary in record.during_peaks.items()
     }
     summary = record.summary.with_maxima(maxima.summary)
-    return record._replace(summary=summary, during_peaks=during_peaks)
+    return record._replace(summary=summary, during_peaks=during_peaks, maxima=maxima.samples)

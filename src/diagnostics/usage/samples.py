@@ -3,6 +3,7 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from enum import StrEnum, auto
+from functools import partial
 from itertools import compress
 from operator import add, mul, ne, sub
 from statistics import median
@@ -41,6 +42,8 @@ class Metric(StrEnum):
     DISK = auto()  # bytes per second, read and written; machines only
     NETWORK = auto()  # bytes per second, received and sent
     NETWORK_OUT = auto()  # bytes per second, sent
+    CORE_COUNT = auto()  # only with `with_sizes`
+    ROOT_DISK = auto()  # bytes in use; containers only, and only with `with_sizes`
 
 
 class Samples(NamedTuple):
@@ -57,7 +60,15 @@ class Samples(NamedTuple):
 
     def select_span(self, span: Span) -> Samples:
         """Return the rows that lie completely within a span."""
-        rows = slice(bisect_left(self.starts, span.start), bisect_right(self.ends, span.end))
+        first, end = bisect_left(self.starts, span.start), bisect_right(self.ends, span.end)
+        return self._select_rows(slice(first, end))
+
+    def select_starting_in(self, span: Span) -> Samples:
+        """Return the rows that begin within a span. Adjacent spans neither share nor lose a row."""
+        first, end = bisect_left(self.starts, span.start), bisect_left(self.starts, span.end)
+        return self._select_rows(slice(first, end))
+
+    def _select_rows(self, rows: slice) -> Samples:
         values = {metric: column[rows] for metric, column in self.values.items()}
         return self._replace(starts=self.starts[rows], ends=self.ends[rows], values=values)
 
@@ -119,13 +130,18 @@ class UsageSummary(NamedTuple):
 
 
 def parse_samples(
-    data: object, period: Span, combine: ValueCombiner = add, created: float = 0
+    data: object,
+    period: Span,
+    combine: ValueCombiner = add,
+    created: float = 0,
+    with_sizes: bool = False,
 ) -> Samples:
     """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
     `combine` turns the disk read and write rates into one value. It does the same for the incoming
     and outgoing network rates. The rows that begin before `created` are omitted, because a machine
-    inherits the RRD data of earlier machines with its ID.
+    inherits the RRD data of earlier machines with its ID. `with_sizes` adds the metrics that only
+    the usage table needs.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     starts: list[float] = []
@@ -151,7 +167,11 @@ def parse_samples(
         period = Span(min(starts[0], period.start), max(ends[-1], period.end))
     elif starts:
         starts[0], ends[-1] = max(starts[0], period.start), min(ends[-1], period.end)
-    return Samples(starts, ends, _parse_columns(measured_rows, combine), step, period)
+    columns = _parse_columns(measured_rows, combine)
+    if with_sizes:
+        columns[Metric.CORE_COUNT] = _parse_column(measured_rows, "maxcpu")
+        columns[Metric.ROOT_DISK] = _parse_column(measured_rows, "disk")
+    return Samples(starts, ends, columns, step, period)
 
 
 def is_too_coarse(period: Span, step: float) -> bool:
@@ -160,12 +180,14 @@ def is_too_coarse(period: Span, step: float) -> bool:
     return is_short and bool(period.start % step or period.end % step)
 
 
-def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, Column]:
-    def parse_column(name: str) -> Column:
-        values: list[Any] = [row.get(name) for row in rows]
-        is_numeric = set(map(type, values)) <= {float, int, NoneType}
-        return values if is_numeric else list(map(parse_number, values))
+def _parse_column(rows: list[RrdRow], name: str) -> Column:
+    values: list[Any] = [row.get(name) for row in rows]
+    is_numeric = set(map(type, values)) <= {float, int, NoneType}
+    return values if is_numeric else list(map(parse_number, values))
 
+
+def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, Column]:
+    parse_column = partial(_parse_column, rows)
     cpu = parse_column("cpu")
     sent = parse_column("netout")
     columns = {

@@ -75,7 +75,7 @@ def test_malformed_data_has_no_statistics(data):
     [
         (
             "/nodes/pve1/rrddata",
-            {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE},
+            {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE, Metric.CORE_COUNT, Metric.ROOT_DISK},
         ),
         (
             "/nodes/pve1/lxc/710/rrddata",

@@ -1,0 +1,96 @@
+"""Divides a period into the intervals of the usage table, which follow the cluster's local time.
+
+RRD rows follow UTC, and a row's peak cannot be split. Each row therefore belongs to the interval
+that has most of its time, so an interval's figures can be shifted by up to half a row.
+"""
+
+from calendar import MONDAY, THURSDAY
+from datetime import datetime, time, timedelta
+from itertools import pairwise
+from math import inf
+from typing import NamedTuple
+
+from ...text.period import Span
+from ...text.times import DAY, HOUR, MINUTE, WEEK, TimeFormatter
+
+
+class Scale(NamedTuple):
+    """The length of a table's intervals, and the heading of the column that names them."""
+
+    max_period: float
+    length: int  # in seconds of the local clock
+    heading: str
+
+
+SCALES = (
+    Scale(3 * HOUR, 10 * MINUTE, "10 minutes from"),
+    Scale(30 * HOUR, HOUR, "hour from"),
+    Scale(4 * DAY, 6 * HOUR, "6 hours from"),
+    Scale(5 * WEEK, DAY, "day"),
+    Scale(35 * WEEK, WEEK, "week from"),
+    Scale(inf, 4 * WEEK, "4 weeks from"),
+)
+
+
+class Interval(NamedTuple):
+    """The time of one line of the table.
+
+    Attributes:
+        whole: The time on the local clock, such as a day from midnight to midnight.
+        part: The part of `whole` that lies within the period.
+        rows: The time of the RRD rows that belong to the interval, within the period.
+    """
+
+    whole: Span
+    part: Span
+    rows: Span
+
+    @property
+    def is_cut(self) -> bool:
+        """Whether the period lacks a part of the interval. A start's seconds do not count."""
+        return self.part.start >= self.whole.start + MINUTE or self.part.end < self.whole.end
+
+
+def choose_scale(period: Span, step: int) -> Scale:
+    """Return the scale for a period, or a coarser one if RRD rows of `step` seconds need it."""
+    fitting = (s for s in SCALES if period.duration <= s.max_period and step <= s.length)
+    return next(fitting, SCALES[-1])
+
+
+def divide_period(period: Span, scale: Scale, step: int, times: TimeFormatter) -> list[Interval]:
+    """Return the intervals of a period, except those that are too short to get an RRD row."""
+
+    def clip(moment: float) -> float:
+        return min(max(moment, period.start), period.end)
+
+    def round_to_row(moment: float) -> float:
+        is_inside = period.start < moment < period.end
+        return clip((moment + step / 2) // step * step if is_inside else moment)
+
+    intervals = (
+        Interval(
+            whole=Span(start, end),
+            part=Span(clip(start), clip(end)),
+            rows=Span(round_to_row(start), round_to_row(end)),
+        )
+        for start, end in pairwise(_list_boundaries(period, scale, step, times))
+    )
+    return [interval for interval in intervals if interval.rows.duration]
+
+
+def _list_boundaries(period: Span, scale: Scale, step: int, times: TimeFormatter) -> list[float]:
+    """Return the starts of intervals, from before the period to after it."""
+    first_day = times.to_local(period.start).date()
+    if scale.length >= WEEK:
+        # The weekly rows of Proxmox VE 8 begin on Thursdays, like Unix time.
+        weekday = THURSDAY if step >= WEEK else MONDAY
+        first_day -= timedelta(days=(first_day.weekday() - weekday) % 7)
+    clock = datetime.combine(first_day, time(), times.zone)
+    boundaries = {clock.timestamp()}
+    while clock.timestamp() < period.end:
+        clock += timedelta(seconds=scale.length)
+        boundaries.add(clock.timestamp())
+        repetition = clock.replace(fold=1).timestamp()  # later only if the clocks go back
+        if scale.length <= HOUR and repetition > clock.timestamp():
+            boundaries.add(repetition)
+    return sorted(boundaries)
