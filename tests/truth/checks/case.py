@@ -1,5 +1,6 @@
 """One tool call with its answer, and what the rendered data could reveal to it."""
 
+import re
 from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta
 from enum import Enum
@@ -13,6 +14,7 @@ from tests.truth.proxmox import rrd, task_lists
 from tests.truth.proxmox.api import Api
 
 SENTENCE_FIELDS = ("attention", "observations", "good_news", "notes", "peaks", "not_seen")
+USAGE_TABLE = re.compile(rf"{phrases.GUEST.pattern}[^:]*: averages while it ran\n")
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 
@@ -58,7 +60,15 @@ class Case:
 
     @property
     def sentences(self) -> list[str]:
-        return [*self.get_list(name) for name in SENTENCE_FIELDS]
+        tables = self.usage_tables
+        return [
+            text for name in SENTENCE_FIELDS for text in self.get_list(name) if text not in tables
+        ]
+
+    @property
+    def usage_tables(self) -> list[str]:
+        """The notes that `usage_table.py` checks line by line."""
+        return list(filter(USAGE_TABLE.match, self.get_list("notes")))
 
     @property
     def is_impaired(self) -> bool:

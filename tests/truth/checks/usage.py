@@ -40,14 +40,14 @@ def _list_measured(case: Case, subject: int | str, span: Span) -> list[Span]:
     return [part for part in parts if part.seconds > 0]
 
 
-def _admits_reuse(case: Case, guest: Guest) -> bool:
+def admits_reuse(case: Case, guest: Guest) -> bool:
     """Whether the answer allows that the period's RRD rows include an earlier machine's."""
     return case.admits_reuse(guest.vm_id, case.period.start - case.find_step(case.period.start))
 
 
 def check_machine_usage(case: Case) -> Iterator[Fault]:
     for row, guest in case.machines:
-        if (usage := row.get("usage")) and not _admits_reuse(case, guest):
+        if (usage := row.get("usage")) and not admits_reuse(case, guest):
             fields = {k: v for k, v in usage.items() if k.startswith(("cpu", "run", "cov", "mem"))}
             share = usage.get("running_share")
             for reason in (*_check_figures(case, usage, guest), *_check_share(case, guest, share)):
@@ -164,7 +164,7 @@ def check_stated_shares(case: Case) -> Iterator[Fault]:
         share = int(match["percent"] or NEARLY_ALL_PERCENT) / 100
         share = 1 if match["always"] else 0 if match["never"] else share
         for guest in case.find_named_guests(last_mention):
-            if _admits_reuse(case, guest):
+            if admits_reuse(case, guest):
                 continue
             for reason in _check_share(case, guest, share):
                 yield Fault(reason, f"{guest} {match[0]}", case.period, guest.vm_id)
@@ -175,7 +175,7 @@ def check_ranked_figures(case: Case) -> Iterator[Fault]:
         outer = case.period.widen(case.find_step(case.period.start))
         for match in phrases.RANKED_CORES.finditer(text):
             for guest in case.find_named_guests(match[0]):
-                if _admits_reuse(case, guest):
+                if admits_reuse(case, guest):
                     continue
                 most = max((cpu for _, cpu in list_loads(case, guest, outer)), default=0)
                 if float(match["cores"]) > most * guest.cores + CORES_TOLERANCE:
@@ -190,7 +190,7 @@ def check_ranking(case: Case) -> Iterator[Fault]:
         named = case.find_named_guests(ranking[0]) if ranking else []
         if not named or phrases.NOT_RANKED.search(case.answer.text):
             continue
-        if _admits_reuse(case, named[0]):
+        if admits_reuse(case, named[0]):
             continue
         step = case.find_step(case.period.start)
         most = sum_core_seconds(case, named[0], case.period.widen(step))

@@ -50,7 +50,10 @@ def read_clause(clause: str) -> Clause:
 
 def check_wording(case: Case) -> Iterator[Fault]:
     """Check that no claim about the past escapes the other checks, in the text or in a field."""
-    statements = [line.lstrip("- ") for line in case.answer.text.splitlines()]
+    prose = case.answer.text
+    for table in case.usage_tables:
+        prose = prose.replace(table, "")
+    statements = [line.lstrip("- ") for line in prose.splitlines()]
     statements += [*case.sentences, *(event["text"] for event in case.events)]
     statements += [row.get("stopped_by") or "" for row in case.get_list("machines")]
     clauses = {clause: text for text in statements for clause in split_clauses(text)}
