@@ -46,6 +46,10 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
     assert "matches (name 10.0.0.12): 1 running" in output
     assert "VM 101 (db) waited mainly for disk" in output
+    assert "Usage over time\n- VM 103 (mail): averages while it ran\n  day | CPU" in output
+    disk_rates = re.findall(r"(?m)^  \w{3} 2026-12-\d\d \|.* GiB \| ([\d.]+) MiB/s", output)
+    assert len(disk_rates) > 3
+    assert disk_rates == sorted(disk_rates, key=float)
     assert "SMART PASSED, 9% worn, temperature 34 C" in output
     assert "Guests' memory: 44.0 GiB configured for 2 running VMs (16 vCPUs)" in output
     assert "configured with 874.0 GiB, which is 114% of its 770.0 GiB" in output

@@ -63,6 +63,7 @@ MORE_EXAMPLES = [
     Example(
         "What are the lab machines for? Can they all be shut down?", "list_machines", {"tag": "lab"}
     ),
+    Example("Since when has mail been slow?", "list_machines", {"name": "mail", "since": "7d"}),
     Example("Which machines are there?", "list_machines", {}),
     Example("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
     Example(

@@ -300,6 +300,7 @@ class DemoCluster(Cluster):
         for key, load in {VM_ID_ON_FAILING_DISK: DISK_PRESSURE, "pve2": {"iowait": 0.06}}.items():
             self.history.episodes[key].append(UsageEpisode(self.now - HOUR, math.inf, load))
         self._add_overnight_load_peak()
+        self._add_rising_disk_load(103, since=days_ago(3, 14, 0))
 
     def _add_boot(self, node: str, moment: int) -> None:
         self.pve.boot_times[node] = moment
@@ -380,6 +381,12 @@ class DemoCluster(Cluster):
         }
         for key, load in loads.items():
             self.history.episodes[key].append(UsageEpisode(start, end, load))
+
+    def _add_rising_disk_load(self, vm_id: int, since: int) -> None:
+        """Make a machine read more on each day, which only the table of its usage shows."""
+        for day, start in enumerate(range(since, int(self.now), DAY), 1):
+            load = {"diskread": day * 4 * MIB}
+            self.history.episodes[vm_id].append(UsageEpisode(start, math.inf, load))
 
     def _add_task(
         self,
