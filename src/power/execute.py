@@ -82,7 +82,7 @@ def execute_power_action(
     fails, or if its outcome is unknown.
     """
     start_time = time.monotonic()
-    api = api.with_deadline(start_time + CALL_TIMEOUT).with_action_threads()
+    api = api.for_power_action(start_time + CALL_TIMEOUT)
     call = PowerCall(api.settings.urls, vm_id, action)
     audit = PowerActionAudit(action, vm_id, node)
     try:
@@ -120,7 +120,7 @@ def _prepare_request(
     try:
         api = choose_url(api)
         machine = fetch_machine(api, vm_id, node)
-        request = PowerRequest(call.action, machine, ClusterReader(api, CALL_TIMEOUT))
+        request = PowerRequest(call.action, machine, ClusterReader(api))
         call.join(request)
         if not request.was_in_progress:
             _run_checks(request)
@@ -198,7 +198,7 @@ def _check_configuration(request: PowerRequest) -> None:
     brief_api = api.with_deadline(min(api.deadline, time.monotonic() + TIMEOUT_CHOICE_SECONDS))
     timeout = api.submit(fetch_timeout, ClusterReader(brief_api), request)
     if request.action == "reboot":
-        refuse_if_start_would_fail(ClusterReader(api, CALL_TIMEOUT), request)
+        refuse_if_start_would_fail(ClusterReader(api), request)
     request.timeout = timeout.result()
 
 

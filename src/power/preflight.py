@@ -19,7 +19,6 @@ from ..diagnostics.explanations.machines import (
 )
 from ..models import BROKEN, Action, Machine, ProxmoxError
 from ..text.sanitize import quote
-from ..transport.deadlines import CALL_TIMEOUT
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
@@ -80,7 +79,7 @@ def refuse_if_impossible(request: PowerRequest) -> None:
     action.
     """
     api = request.reader.api
-    reader = ClusterReader(api, CALL_TIMEOUT)
+    reader = ClusterReader(api)
     action = request.action
     machine = request.before
     if machine.template:

@@ -51,6 +51,8 @@ class Api:
 
     Attributes:
         deadline: The value of time.monotonic() after which no ClusterReader of this Api waits.
+        is_power_action: Whether a ClusterReader has until `deadline` by default. A list gives up
+            on late requests, which would let a power action skip a check.
         is_cancelled: Once this function returns True, the Api sends no further request.
     """
 
@@ -58,6 +60,7 @@ class Api:
         self.settings = settings
         self.url = settings.urls[0]
         self.deadline = math.inf
+        self.is_power_action = False
         self.is_cancelled: Callable[[], bool] = lambda: False
         self.route = Route(settings.urls)
         self.clients_by_url = clients_by_url
@@ -103,9 +106,10 @@ class Api:
         api.is_cancelled = is_cancelled or (lambda: False)
         return api
 
-    def with_action_threads(self) -> Api:
+    def for_power_action(self, deadline: float) -> Api:
         """Return an Api for a power action, whose requests must not queue behind those of lists."""
-        api = copy(self)
+        api = self.with_deadline(deadline)
+        api.is_power_action = True
         api._threads = self._action_threads
         api.submit = api._threads.submit
         return api

@@ -1,6 +1,5 @@
 """Read access to the cluster for the duration of one tool call."""
 
-import math
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
@@ -58,8 +57,10 @@ class ClusterReader:
         timeouts: Each node's first request that got no answer from Proxmox, even an optional one.
     """
 
-    def __init__(self, api: Api, timeout: float = LIST_TIMEOUT) -> None:
-        """Set the deadline `timeout` seconds from now."""
+    def __init__(self, api: Api, timeout: float | None = None) -> None:
+        """Set the deadline `timeout` seconds from now, by default that of a list or an action."""
+        if timeout is None:
+            timeout = api.deadline - time.monotonic() if api.is_power_action else LIST_TIMEOUT
         api.clean_up()
         self.api = api
         self.settings = api.settings
@@ -307,8 +308,7 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
-                is_list = self.api.deadline == math.inf  # a power action must not skip a check
-                if is_list and self.is_out_of_time and not self._overrun_start:
+                if self.is_out_of_time and not self._overrun_start:
                     self._overrun_start = max(now, self._deadline)
                 if not self._overrun_start or now < self._overrun_start + MAX_OVERRUN:
                     request = self.api.start_get(endpoint, thread_pool, self.pvestatd)

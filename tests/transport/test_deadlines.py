@@ -6,7 +6,7 @@ import pytest
 
 from src.client import ProxmoxClient
 from src.settings import Settings
-from src.transport.deadlines import LIST_TIMEOUT
+from src.transport.deadlines import CALL_TIMEOUT, LIST_TIMEOUT
 from src.transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from src.transport.errors import is_timeout
 from src.transport.failover import open_reader
@@ -74,6 +74,15 @@ def test_a_loop_of_requests_cannot_extend_the_deadline(monkeypatch):
         "not requested, because this call had used up its time"
     ]
     assert all(gap.advice.startswith("Try again") for gap in reader.gaps)
+
+
+def test_a_power_action_sends_and_awaits_late_requests_until_its_own_deadline(monkeypatch):
+    api, replay = start_replay(monkeypatch, delay_response("/nodes", 8))
+    reader = ClusterReader(api.for_power_action(CALL_TIMEOUT))
+    errors = [reader.fetch_error(Endpoint(f"nodes?start={number}")) for number in range(7)]
+    assert errors[:6] == [None] * 6
+    assert is_timeout(errors[6])
+    assert replay.clock.now == pytest.approx(CALL_TIMEOUT)
 
 
 def test_a_call_that_is_out_of_time_still_uses_the_cache(monkeypatch):
