@@ -11,7 +11,6 @@ from concurrent.futures import Future
 from dataclasses import replace
 
 from ..cluster.guests.machines import parse_live_status
-from ..cluster.guests.pending_changes import build_pending_changes_endpoint
 from ..cluster.guests.starts import (
     StartEvidence,
     StartResult,
@@ -33,6 +32,7 @@ from ..transport.permissions import POWER_PRIVILEGE
 from ..transport.reader import ClusterReader, send_by_deadline
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
+from .hibernation import refuse_if_memory_lacks_lock
 from .next_start import refuse_if_start_would_fail
 from .overlap import PowerCall
 from .preflight import (
@@ -149,7 +149,6 @@ def _run_checks(request: PowerRequest) -> None:
     checked_at = time.monotonic()
     if request.must_be_sent:
         refuse_if_impossible(request)
-    if request.must_be_sent and request.action in ("shutdown", "reboot"):
         _check_configuration(request)
     if request.must_be_sent and time.monotonic() - checked_at > MAX_AGE_OF_LIVE_STATE:
         checked_state = _get_checked_state(request)
@@ -175,8 +174,8 @@ def _check_live_state(request: PowerRequest) -> None:
     request.before = machine
     request.first_status = status
     if request.must_be_sent and request.target_status == "running":
-        # The action changes both responses, so request them now. A start does not wait for them.
-        request.reader.prefetch(build_pending_changes_endpoint(machine), RESOURCES)
+        # The action changes both responses, so request them now.
+        request.reader.prefetch(request.pending_changes_endpoint, RESOURCES)
     # A backup runs its own shutdown and start tasks, which look like a user's.
     if machine.lock != "backup":
         tasks = fetch_machine_tasks(ClusterReader(api), machine)
@@ -193,10 +192,11 @@ def _check_live_state(request: PowerRequest) -> None:
 
 
 def _check_configuration(request: PowerRequest) -> None:
-    """Choose the request's timeout. Raises ProxmoxError for a reboot whose start would fail."""
+    """Choose the request's timeout. Raises ProxmoxError if a start would fail or do harm."""
     api = request.reader.api
     brief_api = api.with_deadline(min(api.deadline, time.monotonic() + TIMEOUT_CHOICE_SECONDS))
     timeout = api.submit(fetch_timeout, ClusterReader(brief_api), request)
+    refuse_if_memory_lacks_lock(request)
     if request.action == "reboot":
         refuse_if_start_would_fail(ClusterReader(api), request)
     request.timeout = timeout.result()

@@ -7,11 +7,7 @@ hookscript. An NVMe disk that Proxmox VE 9.3 does not list never causes a refusa
 """
 
 from ..cluster.guests.config import GuestConfig
-from ..cluster.guests.pending_changes import (
-    EXISTING_VOLUME,
-    build_pending_changes_endpoint,
-    parse_config_of_next_start,
-)
+from ..cluster.guests.pending_changes import EXISTING_VOLUME, parse_config_of_next_start
 from ..cluster.guests.volumes import Volume, VolumeKind
 from ..cluster.storage.unlisted_disks import fetch_missing_disk_ids
 from ..models import Machine, ProxmoxError
@@ -31,7 +27,7 @@ type Cause = tuple[str, str]  # what is wrong, and how to fix it
 def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> None:
     """Raise ProxmoxError if the next start needs a storage or a disk that its node lacks."""
     machine = request.before
-    rows = request.reader.peek(build_pending_changes_endpoint(machine)) or []
+    rows = request.fetch_pending_rows() or []
     config = parse_config_of_next_start(rows)
     causes = _explain_storages(reader, request, config)
     # A hookscript may provide a disk, but runs only after Proxmox has checked the storages.

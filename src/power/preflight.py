@@ -4,6 +4,7 @@ If an error has no advice, the caller advises checking the machine again in a mi
 """
 
 from ..cluster.guests.machines import fetch_machines_with_tasks
+from ..cluster.guests.saved_memory import HIBERNATION_LOCK, is_memory_current, is_memory_in_use
 from ..cluster.history.migrated_copies import (
     fetch_remote_migration,
     find_migration_without_move,
@@ -18,11 +19,12 @@ from ..diagnostics.explanations.machines import (
     format_unlock_advice,
 )
 from ..models import BROKEN, Action, Machine, ProxmoxError
+from ..text.formatting import join_present
 from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
-from .hibernation import build_reboot_error, check_saved_memory
+from .hibernation import UNCHECKED_MEMORY_NOTE, build_saved_memory_error
 from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
@@ -86,16 +88,20 @@ def refuse_if_impossible(request: PowerRequest) -> None:
         cause = f"{machine.label} is a template and cannot run"
         raise ProxmoxError(cause, "Clone the template in Proxmox to get a machine.")
     _refuse_if_migrated_copy(reader, request)
-    is_hibernated = machine.lock == "suspended" and machine.status == "stopped"
+    is_hibernated = is_memory_current(machine, request.earlier_tasks)
+    if machine.lock == HIBERNATION_LOCK and not is_hibernated:
+        if is_memory_in_use(machine, request.earlier_tasks, api.now):
+            raise _explain_lock(reader, request)
+        raise build_saved_memory_error(request)
+    if action == "reboot" and is_hibernated:
+        cause = f"{machine.label} is off and locked as hibernated, so it cannot be rebooted"
+        raise ProxmoxError(cause, "Call start_machine to resume it.")
     if action == "reboot" and machine.status == "stopped":
-        if is_hibernated:
-            raise build_reboot_error(request)
         cause = f"{machine.label} is stopped, so it cannot be rebooted"
         raise ProxmoxError(cause, "Call start_machine instead.")
     _refuse_if_blocked_by_ha(request)
-    if action == "start" and is_hibernated:
-        request.memory_note = check_saved_memory(reader, request)
-        return
+    if is_hibernated:
+        return  # a start removes the lock
     if action == "start" and machine.lock == "backup" and machine.status != "stopped":
         return  # a start resumes a VM that Proxmox has started only to back it up
     if machine.lock and machine.lock != "mounted":
@@ -111,12 +117,14 @@ def refuse_if_impossible(request: PowerRequest) -> None:
 
 def describe_open_checks(request: PowerRequest) -> str:
     """Say what is unknown about an action that was not refused, or return ""."""
+    memory_note = UNCHECKED_MEMORY_NOTE if request.is_memory_unchecked else ""
     if request.has_read_tasks or request.before.lock == "backup":  # which needs no tasks
-        return request.memory_note
+        return memory_note
     subject = "whether another action was in progress"
     if request.action == "start":
         subject += ", or whether it is the copy that a migration to another cluster has left"
-    return f"Not checked, because the machine's tasks could not be read: {subject}."
+    task_note = f"Not checked, because the machine's tasks could not be read: {subject}."
+    return join_present(memory_note, task_note, separator=" ")
 
 
 def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> None:

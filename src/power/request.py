@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import override
 
 from ..cluster.backups.guest_names import fetch_names
+from ..cluster.guests.pending_changes import build_pending_changes_endpoint
 from ..cluster.nodes.ha_rules import INACTIVE_HA_STATES
 from ..cluster.parsing import GuestStatus, parse_machine
 from ..cluster.tasks.task import Task, parse_task_type
@@ -16,12 +17,12 @@ from ..diagnostics.explanations.machines import (
 )
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
-from ..transport.endpoint import DETAIL_TIMEOUT
+from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.permissions import has_privilege
 from ..transport.quorum import QUORUM_TIMEOUT, probe_isolated, probe_may_lack_members
 from ..transport.reader import ClusterReader, build_unknown_node_error, send_by_deadline
-from ..transport.values import parse_int
+from ..transport.values import Row, parse_int
 
 TARGET_STATUS_BY_ACTION: dict[Action, Goal] = {
     "start": "running",
@@ -52,7 +53,7 @@ class PowerRequest:
         first_status: The status/current response from which `before` was parsed.
         earlier_tasks: The machine's latest tasks before the action, newest first.
         has_read_tasks: Whether those tasks have arrived.
-        memory_note: What is unknown about the saved memory that a start will load, or "".
+        is_memory_unchecked: Whether it is unknown if the VM has saved memory.
         timeout: The seconds that the POST gives the guest to shut down. None for Proxmox's default.
         task: The UPID of the task that carries out the action, or "" if there is none yet.
         was_in_progress: Whether the action was already in progress, so that this call sent nothing.
@@ -66,7 +67,7 @@ class PowerRequest:
     first_status: GuestStatus = field(default_factory=GuestStatus)
     earlier_tasks: list[Task] = field(default_factory=list)
     has_read_tasks: bool = False
-    memory_note: str = ""
+    is_memory_unchecked: bool = False
     timeout: int | None = None
     task: str = ""
     was_in_progress: bool = False
@@ -95,6 +96,15 @@ class PowerRequest:
         HA handles every action on an HA-managed machine, except for the reboot of a container.
         """
         return self.before.managed and (self.action != "reboot" or self.before.type == "qemu")
+
+    @property
+    def pending_changes_endpoint(self) -> Endpoint[list[Row]]:
+        return build_pending_changes_endpoint(self.before)
+
+    def fetch_pending_rows(self) -> list[Row] | None:
+        """Return the machine's options from before the action, or None if they cannot be read."""
+        endpoint = self.pending_changes_endpoint
+        return self.reader.peek(endpoint, timeout=endpoint.timeout)
 
     def has_reached_target_status(self, after: Machine, elapsed: float) -> bool:
         """Whether the machine has reached the requested state.

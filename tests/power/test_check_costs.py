@@ -32,6 +32,14 @@ def test_an_ordinary_guest_costs_only_its_configuration(monkeypatch, name, count
     assert sum("/config" in path for path in paths) == ("stop" not in name)
 
 
+def test_an_ordinary_start_needs_no_request_to_rule_out_saved_memory(monkeypatch):
+    paths, _ = list_requests_before_post(load_recording("vm-start"), monkeypatch)
+    assert [path.partition("?")[0].rpartition("/")[2] for path in paths] == [
+        *("resources", "current"),
+        *("pending", "resources", "tasks"),
+    ]
+
+
 @pytest.mark.parametrize(
     "hanging",
     [

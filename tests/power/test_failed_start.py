@@ -5,6 +5,7 @@ import pytest
 from tests.support.faults import add_finished_task, let_qemu_respond, silence_guest_agent
 from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.power_states import load_power_recording
 from tests.support.replay import Replay, load_recording, record_requests
 from tests.support.scenarios import Scenario, power_scenario
 from tests.support.transcripts import run_scenario
@@ -365,7 +366,7 @@ LOAD_ERROR = "kvm: Error while loading VM state: Invalid argument"  # savevm-asy
 
 def resume_hibernated_vm(patch, qemu_state):
     """Replay a start whose task logs an error and ends with OK, with the VM in `qemu_state`."""
-    recorded = load_recording("vm-start-hibernated")
+    recorded = load_power_recording("vm-start-hibernated")
     for row in recorded["after"]:
         if row["path"].endswith("/status/current"):
             row["data"]["qmpstatus"] = qemu_state

@@ -1,119 +1,211 @@
-"""Test that no start loads saved memory that is older than the VM's disks."""
+"""Test that no start or reboot loads saved memory that may be older than the VM's disks."""
 
 import pytest
+from proxmoxer import ResourceException
 
-from tests.support.events import add_task_at
+from tests.support.events import START, add_task_at
+from tests.support.faults import delay_response
+from tests.support.mock_guest import act as act_on_mock
+from tests.support.mock_guest import add_guest
 from tests.support.outcomes import Outcome
-from tests.support.overrides import set_response
+from tests.support.overrides import set_machine, set_response
 from tests.support.power_states import (
     FAILED_RESUME,
     HIBERNATED,
     LOCKED_AS_HIBERNATED,
-    RESUME_LOG,
+    RUNNING,
+    SAVED_MEMORY,
+    STOPPED,
+    VM,
     accept_action,
 )
-from tests.support.scenarios import healthy_scenario
+from tests.support.replay import load_recording
+from tests.support.scenarios import NOW, healthy_scenario, power_scenario
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import run_scenario
 
 KILLED = "unexpected status"
-EARLY_FAILURE = add_task_at(-HOUR, "qmresume", 100, status="got timeout", log=RESUME_LOG[:1])
-EARLIER_RESUME = add_task_at(-3 * DAY, "qmstart", 100, log=RESUME_LOG)
+QEMU_EXITED = "start failed: QEMU exited with code 1"
+UNLOCKED = (SAVED_MEMORY, set_machine("qemu/100", lock=None))
+RUNNING_WITH_LOCK = (*HIBERNATED, FAILED_RESUME, RUNNING)
+LOST_TASKS = set_response("/nodes/pve1/tasks?source=all", None, 596)
+CAUSE = (
+    "VM 100 (web) on pve1 has saved memory from a hibernation, and there is no proof that it is "
+    "current. The next start would load it, and outdated memory can corrupt the disks. Nothing was "
+    "sent."
+)
+DISCARD = (
+    "discard the memory: qm set 100 --delete vmstate on pve1. That also removes its lock, whereas "
+    "qm unlock keeps the memory."
+)
+UNCHECKED = "Not checked, because the VM's configuration could not be read: whether it had saved"
 
 
 @pytest.fixture
 def act(monkeypatch):
-    def act(tool, *overrides):
-        state = (*overrides, accept_action("start"))
-        scenario = healthy_scenario("", tool, *state, vm_id=100, node="pve1")
+    """Return the answer and the replay. A POST's task fails, so each answer is an error."""
+
+    def act(action, *overrides):
+        arguments = {"vm_id": 100, "node": "pve1"} | ({"force": True} if action == "stop" else {})
+        tool = "stop_machine" if action == "shutdown" else f"{action}_machine"
+        state = (*overrides, accept_action(action))
+        scenario = healthy_scenario("", tool, *state, **arguments)
         answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
-        return answer.text, len(replay.posts)
+        return answer.text, replay
 
     return act
 
 
-@pytest.mark.parametrize(
-    "state",
-    [
-        [*HIBERNATED, FAILED_RESUME],
-        [*HIBERNATED, FAILED_RESUME, EARLY_FAILURE],
-        [*LOCKED_AS_HIBERNATED, FAILED_RESUME],
+def add_later_task(task_type, status="OK"):
+    return add_task_at(-HOUR, task_type, 100, status=status)
+
+
+UNPROVEN = {
+    "a resume timed out": [*HIBERNATED, FAILED_RESUME],
+    "a resume task timed out": [*HIBERNATED, add_later_task("qmresume", "got timeout")],
+    "a resume was cut off": [*HIBERNATED, add_later_task("qmstart", KILLED)],
+    "a start succeeded": [*HIBERNATED, add_later_task("qmstart")],
+    "QEMU exited after a resume": [
+        *HIBERNATED,
+        FAILED_RESUME,
+        add_later_task("qmstart", QEMU_EXITED),
     ],
-    ids=["resumed", "and tried again", "the hibernation is forgotten"],
-)
-def test_a_vm_that_was_resumed_since_is_not_started(act, state):
-    text, posts = act("start_machine", *state)
-    assert posts == 0
-    assert "running qm set 100 --delete vmstate on pve1" in text
+    "a later hibernation was cut off": [*HIBERNATED, add_later_task("qmsuspend", KILLED)],
+    "the hibernation is forgotten": LOCKED_AS_HIBERNATED,
+    "it was only paused": [*LOCKED_AS_HIBERNATED, add_later_task("qmpause")],
+    "it was unlocked": [*HIBERNATED, *UNLOCKED],
+    "it was unlocked after a resume": [*HIBERNATED, FAILED_RESUME, *UNLOCKED],
+}
 
 
-@pytest.mark.parametrize(
-    ("state", "has_note"),
-    [
-        ([*HIBERNATED, EARLIER_RESUME], False),
-        ([*HIBERNATED, EARLY_FAILURE], False),
-        (LOCKED_AS_HIBERNATED, True),
-        ([*LOCKED_AS_HIBERNATED, EARLIER_RESUME], True),
-        ([*LOCKED_AS_HIBERNATED, FAILED_RESUME, add_task_at(-HOUR, "qmstart", 100)], True),
-        ([*HIBERNATED, FAILED_RESUME, add_task_at(0, "qmsuspend", 100, status=KILLED)], True),
-        ([*HIBERNATED, add_task_at(0, "qmstart", 100, status=KILLED)], True),
-    ],
-    ids=[
-        "hibernated",
-        "a resume failed early",
-        "forgotten",
-        "another user's hibernation is hidden",
-        "the same after a repair",
-        "a later hibernation was cut off",
-        "a resume was cut off",
-    ],
-)
-def test_other_vms_with_the_lock_are_started(act, state, has_note):
-    text, posts = act("start_machine", *state)
-    assert (posts, "loads saved memory of unknown age" in text) == (1, has_note)
+@pytest.mark.parametrize("state", UNPROVEN)
+def test_memory_that_is_not_known_to_be_current_is_not_loaded(act, state):
+    text, replay = act("start", *UNPROVEN[state])
+    assert replay.posts == []
+    assert text == (
+        f"{CAUSE} Ask an administrator. If the VM has not run since, they can start it in Proxmox. "
+        f"Otherwise, they must {DISCARD}"
+    )
 
 
-def break_log(**fault):
-    def override(recorded):
-        (path,) = (path for path in recorded["before"] if ":qmresume:" in path)
-        recorded["before"][path] |= fault
+PROVEN = {
+    "hibernated": [],
+    "resumed before": [add_task_at(-3 * DAY, "qmstart", 100, status="got timeout")],
+    "hibernated again": [FAILED_RESUME, add_later_task("qmsuspend")],
+    "a start lacked memory": [add_later_task("qmstart", QEMU_EXITED)],
+    "a resume lacked memory": [add_later_task("qmresume", QEMU_EXITED)],
+    "a backup failed": [add_later_task("vzdump", "job errors")],
+}
 
-    return override
 
-
-def fail_very_often(recorded):
-    for second in range(30):
-        add_task_at(second, "qmstart", 100, status="got timeout")(recorded)
+@pytest.mark.parametrize("state", PROVEN)
+def test_a_hibernated_vm_is_started_without_reading_a_log(act, state):
+    text, replay = act("start", *HIBERNATED, SAVED_MEMORY, *PROVEN[state])
+    assert (len(replay.posts), "saved memory" in text) == (1, False)
+    assert not [path for path in replay.source_by_path if "/log" in path and "alice" in path]
 
 
 @pytest.mark.parametrize(
-    "fault",
+    ("action", "state"),
     [
-        break_log(hangs=True),
-        break_log(status=500),
-        fail_very_often,
-        set_response("/nodes/pve1/tasks?source=all", None, 596),
+        ("reboot", RUNNING_WITH_LOCK),
+        ("shutdown", RUNNING_WITH_LOCK),
+        ("stop", RUNNING_WITH_LOCK),
+        ("reboot", (*RUNNING_WITH_LOCK, *UNLOCKED)),
+        ("reboot", (*HIBERNATED, RUNNING)),
+        ("start", (*RUNNING_WITH_LOCK, set_machine("qemu/100", status="paused"))),
     ],
 )
-def test_a_start_waits_for_the_tasks_and_their_logs(act, fault):
-    text, posts = act("start_machine", *HIBERNATED, EARLY_FAILURE, fault)
-    assert (posts, "Try again in a minute." in text) == (0, True)
+def test_a_running_vm_gets_only_the_advice_to_discard_the_memory(act, action, state):
+    text, replay = act(action, *state)
+    assert (text, replay.posts) == (f"{CAUSE} Ask an administrator to {DISCARD}", [])
+
+
+@pytest.mark.parametrize("action", ["shutdown", "stop"])
+def test_an_unlocked_vm_with_saved_memory_can_be_stopped(act, action):
+    _, replay = act(action, *RUNNING_WITH_LOCK, *UNLOCKED)
+    assert len(replay.posts) == 1
+
+
+@pytest.mark.parametrize("state", [RUNNING_WITH_LOCK, (*RUNNING_WITH_LOCK, *UNLOCKED)])
+def test_the_start_of_a_running_vm_does_nothing(ask, state):
+    answer = ask(*state, tool="start_machine", vm_id=100, node="pve1")
+    assert "Nothing was sent." in answer.text
+    assert answer.data["changed"] is False
+
+
+@pytest.mark.parametrize(("action", "state"), [("start", HIBERNATED), ("stop", RUNNING_WITH_LOCK)])
+def test_unread_tasks_are_a_reason_to_try_again_first(act, action, state):
+    text, replay = act(action, *state, LOST_TASKS)
+    assert replay.posts == []
+    assert text.startswith(
+        f"{CAUSE} The VM's tasks could not be read, so try again in a minute first."
+    )
+
+
+def run_task(task_type):
+    return add_task_at(NOW - START - 5, task_type, 100, status=None)
+
+
+@pytest.mark.parametrize(
+    ("action", "state"),
+    [
+        ("start", (*HIBERNATED, run_task("qmresume"))),
+        ("reboot", (*HIBERNATED, run_task("qmresume"))),
+        ("stop", (*HIBERNATED, run_task("qmresume"), RUNNING)),
+        ("start", (*LOCKED_AS_HIBERNATED, run_task("qmsuspend"))),
+        ("reboot", (RUNNING, set_machine("qemu/100", lock="suspending"), run_task("qmsuspend"))),
+        ("stop", (*LOCKED_AS_HIBERNATED, RUNNING, add_task_at(NOW - START - 5, "qmsuspend", 100))),
+    ],
+    ids=["start", "reboot", "stop", "hibernating", "saving", "QEMU is still exiting"],
+)
+def test_a_hibernation_or_resume_in_progress_is_an_ordinary_lock(act, action, state):
+    text, replay = act(action, SAVED_MEMORY, *state)
+    assert replay.posts == []
+    assert "is not possible until the lock is released" in text
+    assert "vmstate" not in text
+
+
+def test_memory_that_a_hibernation_has_just_begun_to_save_is_not_to_be_discarded(act):
+    text, replay = act("reboot", RUNNING, SAVED_MEMORY, run_task("qmsuspend"))
+    assert (text, replay.posts) == (f'{CAUSE} Call list_machines(name="100") in a minute.', [])
 
 
 @pytest.mark.parametrize(
     ("state", "is_advised"),
-    [(HIBERNATED, True), ([*HIBERNATED, FAILED_RESUME], False), (LOCKED_AS_HIBERNATED, False)],
-    ids=["hibernated", "resumed", "forgotten"],
+    [
+        (HIBERNATED, True),
+        ([*HIBERNATED, *PROVEN["a start lacked memory"]], True),
+        ([*HIBERNATED, FAILED_RESUME], False),
+        (LOCKED_AS_HIBERNATED, False),
+    ],
+    ids=["hibernated", "a start lacked memory", "resumed", "forgotten"],
 )
 def test_a_refused_reboot_advises_a_start_only_after_a_proven_hibernation(act, state, is_advised):
-    text, _ = act("reboot_machine", *state)
-    assert ("start_machine" in text, "ask an administrator" in text) == (is_advised, not is_advised)
-    assert "list_machines" not in text
+    text, _ = act("reboot", *state)
+    assert ("start_machine" in text, CAUSE in text) == (is_advised, not is_advised)
 
 
-@pytest.mark.parametrize("task_type", ["qmstop", "qmshutdown", None])
-def test_a_vm_that_a_task_has_stopped_is_not_listed_as_hibernated(ask, task_type):
-    stop = [FAILED_RESUME, add_task_at(-HOUR, task_type, 100)] if task_type else []
-    text = ask(*HIBERNATED, *stop, tool="list_machines", name="100").text
-    assert ("locked as hibernated" in text) is (task_type is None)
-    assert ("may be outdated, even if unlocked" in text) is (task_type is not None)
+def test_a_start_waits_for_the_pending_changes(act):
+    text, replay = act("start", STOPPED, SAVED_MEMORY, delay_response(f"{VM}/pending", 2.9))
+    assert (CAUSE in text, replay.posts) == (True, [])
+
+
+def test_a_start_is_sent_after_three_seconds_and_says_what_was_not_checked(monkeypatch):
+    recorded = load_recording("vm-start")
+    delay_response(f"{VM}/pending", 60)(recorded)
+    answer, replay = run_scenario(power_scenario("", recorded), monkeypatch)
+    assert (UNCHECKED in answer.text, answer.data["finished"]) == (True, True)
+    assert 2.9 < replay.zero < 3.2
+
+
+@pytest.mark.parametrize(("action", "state"), [("start", STOPPED), ("reboot", RUNNING)])
+def test_pending_changes_that_fail_are_not_taken_for_a_check(act, action, state):
+    text, replay = act(action, state, set_response(f"{VM}/pending", None, 595))
+    assert (UNCHECKED in text, len(replay.posts)) == (True, 1)
+
+
+def test_a_container_is_not_checked_for_saved_memory(proxmox):
+    path = add_guest(proxmox, "lxc")
+    proxmox.responses[f"{path}/pending"] = ResourceException(595, "", "No route to host")
+    assert "saved memory" not in act_on_mock("reboot").message

@@ -85,7 +85,7 @@ REFUSALS = {
             add_task_at(-DAY, "qmclone", 900, log=["creating a clone of VM 900 with ID 9"]),
         ),
     ),
-    "outdated memory": Refusal("start", "older than the disks", (*HIBERNATED, FAILED_RESUME)),
+    "outdated memory": Refusal("start", "saved memory", (*HIBERNATED, FAILED_RESUME)),
     "a removed storage": Refusal(
         "reboot", "does not exist", (OLD_DISK, MAY_SEE_OLD), ("/pending", "/storage")
     ),
