@@ -8,6 +8,7 @@ from ..cluster.guests.saved_memory import HIBERNATION_LOCK, is_memory_current, i
 from ..cluster.history.migrated_copies import (
     fetch_remote_migration,
     find_migration_without_move,
+    probe_local_migration,
     probe_migration_unread,
 )
 from ..cluster.history.running_tasks import TASK_GRACE_PERIOD, probe_task_controls_power
@@ -131,6 +132,8 @@ def _refuse_if_migrated_copy(reader: ClusterReader, request: PowerRequest) -> No
     migration = find_migration_without_move(request.before, request.earlier_tasks[::-1])
     if not (migration or request.before.lock == "migrate"):
         return
+    if migration and probe_local_migration(reader, request.before, migration):
+        return  # the machine has come back, so no node's task list is needed
     machine, history = _fetch_machine_and_history(reader, request.before)
     if fetch_remote_migration(history, machine):
         raise ProxmoxError(

@@ -165,6 +165,16 @@ def test_several_slow_requests_do_not_skip_a_refusal(monkeypatch, name, faults, 
     assert (phrase in text, cluster.posts) == (True, [])
 
 
+LOCAL_LOG = ["starting migration of VM 100 to node 'pve2' (10.99.0.2)"]
+
+
+def test_a_guest_that_has_come_back_is_started_without_its_nodes_task_list(monkeypatch):
+    came_back = STOPPED, add_task_at(-DAY, "qmigrate", 100, log=LOCAL_LOG)
+    text, cluster = try_action(monkeypatch, Refusal("start", "", came_back), hang_task_list)
+    assert (len(cluster.posts), "Try again" in text) == (1, False)
+    assert "/nodes/pve1/tasks?source=all" not in cluster.source_by_path
+
+
 def test_a_start_says_that_it_could_not_look_for_a_copy(monkeypatch):
     late = delay_response("/nodes/pve1/tasks?source=all", 5.5)
     text, cluster = try_action(monkeypatch, REFUSALS["a copy"], late)

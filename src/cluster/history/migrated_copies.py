@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 from ...models import Machine
 from ...text.period import Span
+from ...transport.reader import ClusterReader
 from ..tasks.logs import fetch_log_details, probe_log_details_lost
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
@@ -77,12 +78,20 @@ def probe_may_run_elsewhere(history: TaskHistory, machine: Machine) -> bool:
 def _fetch_departure(history: TaskHistory, machine: Machine) -> Task | None:
     """Return the last migration of a machine's ID if that went to another cluster."""
     migration = find_migration_without_move(machine, get_lifetime(history, machine).tasks)
-    if not migration:
-        return None
-    (log,) = fetch_log_details(history.reader, [migration])
+    return migration if migration and _probe_remote(history.reader, machine, migration) else None
+
+
+def probe_local_migration(reader: ClusterReader, machine: Machine, migration: Task) -> bool:
+    """Whether a migration's log has arrived, and rules out that it went to another cluster."""
+    is_remote = _probe_remote(reader, machine, migration)
+    return not (is_remote or probe_log_details_lost(reader, migration))
+
+
+def _probe_remote(reader: ClusterReader, machine: Machine, migration: Task) -> bool:
+    (log,) = fetch_log_details(reader, [migration])
     # Without a log, the lock decides: a local migration that succeeds removes it.
     has_kept_lock = migration.succeeded and machine.lock == "migrate" and not log.target_node
-    return migration if log.is_remote or has_kept_lock else None
+    return log.is_remote or has_kept_lock
 
 
 def _fetch_ids_cloned_after(
