@@ -24,7 +24,7 @@ from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..text.formatting import join_present
 from ..transport.api import Api
-from ..transport.deadlines import CALL_TIMEOUT
+from ..transport.deadlines import CALL_TIMEOUT, REBOOT_CHECK_TIMEOUT
 from ..transport.endpoints import RESOURCES
 from ..transport.errors import NotProxmoxError
 from ..transport.failover import choose_url
@@ -194,12 +194,17 @@ def _check_live_state(request: PowerRequest) -> None:
 def _check_configuration(request: PowerRequest) -> None:
     """Choose the request's timeout. Raises ProxmoxError if a start would fail or do harm."""
     api = request.reader.api
-    brief_api = api.with_deadline(min(api.deadline, time.monotonic() + TIMEOUT_CHOICE_SECONDS))
-    timeout = api.submit(fetch_timeout, ClusterReader(brief_api), request)
+    timeout = api.submit(fetch_timeout, _open_brief_reader(api, TIMEOUT_CHOICE_SECONDS), request)
+    reboot_reader = _open_brief_reader(api, REBOOT_CHECK_TIMEOUT)  # the next wait counts too
     refuse_if_memory_lacks_lock(request)
     if request.action == "reboot":
-        refuse_if_start_would_fail(ClusterReader(api), request)
+        refuse_if_start_would_fail(reboot_reader, request)
     request.timeout = timeout.result()
+
+
+def _open_brief_reader(api: Api, seconds: float) -> ClusterReader:
+    """Return a reader whose requests share one limit, without a grace for late ones."""
+    return ClusterReader(api.with_deadline(min(api.deadline, time.monotonic() + seconds)))
 
 
 def _wait_for_sent_action(request: PowerRequest, start_time: float) -> PowerResult:

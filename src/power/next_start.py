@@ -1,19 +1,23 @@
 """Refuse a reboot if there is proof that the guest could not start again.
 
-Anything that is unknown lets the reboot pass. So does an inactive storage, because a working one
-looks the same if its `df` takes 2 s. A deleted volume, a bridge and a PCI device are not checked.
-Nor is a passed-through disk that is given as /dev/sdX or by an unusual ID, or whose guest has a
-hookscript. An NVMe disk that Proxmox VE 9.3 does not list never causes a refusal either.
+Anything that is still unknown after REBOOT_CHECK_TIMEOUT lets the reboot pass. So does an inactive
+storage, because a working one looks the same if its `df` takes 2 s. A deleted volume, a bridge and
+a PCI device are not checked. Nor is a passed-through disk that is given as /dev/sdX or by an
+unusual ID, or whose guest has a hookscript. An NVMe disk that Proxmox VE 9.3 does not list never
+causes a refusal either.
 """
+
+from dataclasses import replace
 
 from ..cluster.guests.config import GuestConfig
 from ..cluster.guests.pending_changes import EXISTING_VOLUME, parse_config_of_next_start
-from ..cluster.guests.volumes import Volume, VolumeKind
+from ..cluster.guests.volumes import Device, Volume, VolumeKind
 from ..cluster.storage.unlisted_disks import fetch_missing_disk_ids
 from ..models import Machine, ProxmoxError
 from ..text.formatting import group_by, join_present, join_truncated
 from ..text.sanitize import quote
-from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ..transport.deadlines import REBOOT_CHECK_TIMEOUT
+from ..transport.endpoint import Endpoint
 from ..transport.endpoints import RESOURCES, Permissions
 from ..transport.permissions import has_privilege
 from ..transport.reader import ClusterReader
@@ -29,10 +33,12 @@ def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> 
     machine = request.before
     rows = request.fetch_pending_rows() or []
     config = parse_config_of_next_start(rows)
-    causes = _explain_storages(reader, request, config)
     # A hookscript may provide a disk, but runs only after Proxmox has checked the storages.
-    if not (causes or any(row.get("key") == "hookscript" for row in rows)):
-        causes = _explain_disks(reader, machine, config)
+    has_hookscript = any(row.get("key") == "hookscript" for row in rows)
+    disks = [] if has_hookscript else config.passed_through_disks
+    # The two checks run side by side, so that a hung one does not use up the other's time.
+    disk_causes = reader.api.submit(_explain_disks, reader, machine, disks)
+    causes = _explain_storages(reader, request, config) or disk_causes.result()
     if not causes:
         return
     problems, fixes = zip(*causes, strict=True)
@@ -41,6 +47,12 @@ def refuse_if_start_would_fail(reader: ClusterReader, request: PowerRequest) -> 
         f"{' '.join(problems)}",
         join_present(*fixes, _describe_stop(machine), separator=" "),
     )
+
+
+def _fetch_patiently[T](reader: ClusterReader, endpoint: Endpoint[T]) -> T | None:
+    """Wait for a response until the check's limit, whatever the endpoint's own timeout is."""
+    endpoint = replace(endpoint, timeout=REBOOT_CHECK_TIMEOUT)
+    return reader.peek(endpoint, timeout=REBOOT_CHECK_TIMEOUT)
 
 
 def _describe_stop(machine: Machine) -> str:
@@ -67,7 +79,7 @@ def _explain_storages(
     # Each storage that is enabled on a node has a row, if the token may see it.
     enabled = {
         row["storage"]
-        for row in request.reader.peek(RESOURCES) or []
+        for row in _fetch_patiently(request.reader, RESOURCES) or []
         if row["type"] == "storage" and row["node"] == node
     }
     suspects = group_by((v for v in volumes if v.storage not in enabled), lambda v: v.storage)
@@ -79,7 +91,7 @@ def _explain_storage(
     reader: ClusterReader, node: str, name: str, volumes: list[Volume]
 ) -> Cause | None:
     """Say why a node cannot use a storage. Returns None unless its configuration proves that."""
-    configs = reader.peek(STORAGE_CONFIGS)
+    configs = _fetch_patiently(reader, STORAGE_CONFIGS)
     if configs is None:
         return None
     config = next((config for config in configs if config["storage"] == name), None)
@@ -105,17 +117,15 @@ def _explain_storage(
 def _probe_may_see_storage(reader: ClusterReader, name: str) -> bool:
     """/storage omits a storage that the token may not see, just like one that was removed."""
     path = f"/storage/{name}"
-    endpoint: Endpoint[Permissions] = Endpoint(
-        f"access/permissions?path={path}", timeout=DETAIL_TIMEOUT
-    )
-    return has_privilege(reader.peek(endpoint) or {}, path, "Datastore.Audit")
+    endpoint: Endpoint[Permissions] = Endpoint(f"access/permissions?path={path}")
+    return has_privilege(_fetch_patiently(reader, endpoint) or {}, path, "Datastore.Audit")
 
 
-def _explain_disks(reader: ClusterReader, machine: Machine, config: GuestConfig) -> list[Cause]:
-    disks = fetch_missing_disk_ids(reader, machine, config.passed_through_disks)
-    if not disks:
+def _explain_disks(reader: ClusterReader, machine: Machine, disks: list[Device]) -> list[Cause]:
+    missing = fetch_missing_disk_ids(reader, machine, disks)
+    if not missing:
         return []
-    paths = join_truncated(f"{disk.name} ({disk.option})" for disk in disks)
+    paths = join_truncated(f"{disk.name} ({disk.option})" for disk in missing)
     problem = f"It needs {paths}, which the node does not list."
     fix = (
         f"Run ls -l /dev/disk/by-id on {machine.node} to see what is gone or renamed. Then "

@@ -17,6 +17,7 @@ from ..diagnostics.explanations.machines import (
 )
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
+from ..transport.deadlines import REBOOT_CHECK_TIMEOUT
 from ..transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ..transport.endpoints import PERMISSIONS, ResourceRow
 from ..transport.permissions import has_privilege
@@ -99,7 +100,10 @@ class PowerRequest:
 
     @property
     def pending_changes_endpoint(self) -> Endpoint[list[Row]]:
-        return build_pending_changes_endpoint(self.before)
+        endpoint = build_pending_changes_endpoint(self.before)
+        if self.action == "reboot":
+            return replace(endpoint, timeout=REBOOT_CHECK_TIMEOUT)
+        return endpoint
 
     def fetch_pending_rows(self) -> list[Row] | None:
         """Return the machine's options from before the action, or None if they cannot be read."""

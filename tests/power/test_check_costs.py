@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.faults import delay_response
 from tests.support.overrides import set_response
 from tests.support.replay import load_recording, record_requests
 from tests.support.scenarios import power_scenario
@@ -47,16 +48,26 @@ def test_an_ordinary_start_needs_no_request_to_rule_out_saved_memory(monkeypatch
         ["/storage", f"{VM}/config?current=1"],
         ["/access/permissions?path=/storage/nas"],
         ["/nodes/pve2/disks/list?skipsmart=1"],
+        ["/storage", "/nodes/pve2/disks/list?skipsmart=1"],
     ],
 )
-def test_checks_that_hang_delay_a_reboot_by_three_seconds(monkeypatch, hanging):
+def test_checks_that_hang_delay_a_reboot_by_ten_seconds(monkeypatch, hanging):
     recorded = load_recording("vm-reboot")
     set_response(f"{VM}/pending", [UNKNOWN_STORAGE, LOST_DISK])(recorded)
     recorded["before"] |= dict.fromkeys(hanging, HANG)
     paths, replay = list_requests_before_post(recorded, monkeypatch)
-    assert 2.9 < replay.zero < 3.2
+    assert 9.9 < replay.zero < 10.2
     assert replay.posts[0][1] == {"timeout": "1800" if "config" in hanging[-1] else "600"}
     assert not [path for path in paths if "/agent" in path or path.endswith(("smart", "/list"))]
+
+
+def test_slow_checks_of_a_reboot_share_their_limit(monkeypatch):
+    recorded = load_recording("vm-reboot")
+    set_response(f"{VM}/pending", [LOST_DISK])(recorded)
+    for path in (f"{VM}/pending", "/nodes/pve2/disks/lvm", "/nodes/pve2/disks/list?skipsmart=1"):
+        delay_response(path, 4)(recorded)
+    _, replay = list_requests_before_post(recorded, monkeypatch)
+    assert 9.9 < replay.zero < 10.2
 
 
 def test_a_reboot_sends_no_disk_list_that_the_gate_withholds(monkeypatch):
@@ -77,7 +88,7 @@ def test_a_reboot_sends_no_disk_list_if_lvm_hangs(monkeypatch):
     recorded["before"]["/nodes/pve2/disks/lvm"] = HANG
     paths, replay = list_requests_before_post(recorded, monkeypatch)
     assert [path for path in paths if "/disks/" in path] == ["/nodes/pve2/disks/lvm"]
-    assert replay.zero < 5.2  # that request's own limit
+    assert replay.zero < 10.2
 
 
 def test_a_reboot_that_began_during_slow_checks_is_joined(monkeypatch):

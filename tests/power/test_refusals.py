@@ -43,6 +43,7 @@ NO_QUORUM = (
     set_row("/cluster/ha/status/current", "type", "quorum", quorate=0),
 )
 OLD_DISK = set_response(f"{VM}/pending", [{"key": "scsi1", "value": "old:100/vm-100-disk-0.raw"}])
+DISABLED = set_response("/storage", [{"storage": "old", "type": "dir", "disable": 1}])
 MAY_SEE_OLD = set_response(
     "/access/permissions?path=/storage/old", {"/storage/old": {"Datastore.Audit": 1}}
 )
@@ -88,6 +89,9 @@ REFUSALS = {
     "outdated memory": Refusal("start", "saved memory", (*HIBERNATED, FAILED_RESUME)),
     "a removed storage": Refusal(
         "reboot", "does not exist", (OLD_DISK, MAY_SEE_OLD), ("/pending", "/storage")
+    ),
+    "a disabled storage": Refusal(
+        "reboot", "is disabled", (OLD_DISK, DISABLED), ("/pending", "/storage")
     ),
     "a lost disk": Refusal("reboot", "does not list", LOST_DISK, ("/pending", "/disks/")),
 }
@@ -163,6 +167,31 @@ def hang_task_list(recorded):
 def test_several_slow_requests_do_not_skip_a_refusal(monkeypatch, name, faults, phrase):
     text, cluster = try_action(monkeypatch, REFUSALS[name], *faults)
     assert (phrase in text, cluster.posts) == (True, [])
+
+
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [
+        ("a lost disk", f"{VM}/pending"),
+        ("a lost disk", "/nodes/pve1/disks/lvm"),
+        ("a lost disk", "/nodes/pve1/disks/list?skipsmart=1"),
+        ("a disabled storage", "/storage"),
+        ("a removed storage", "/access/permissions?path=/storage/old"),
+    ],
+)
+def test_a_reboot_waits_for_a_slow_response_of_its_check(monkeypatch, name, path):
+    text, cluster = try_action(monkeypatch, REFUSALS[name], delay_response(path, 6))
+    assert (REFUSALS[name].phrase in text, cluster.posts) == (True, [])
+
+
+def test_a_hung_storage_check_leaves_the_disk_check_its_time(monkeypatch):
+    rows = [
+        {"key": "scsi1", "value": "old:100/vm-100-disk-0.raw"},
+        {"key": "scsi2", "value": "/dev/disk/by-id/ata-ST4000_LOST"},
+    ]
+    faults = set_response(f"{VM}/pending", rows), delay_response("/storage", 60)
+    text, cluster = try_action(monkeypatch, REFUSALS["a lost disk"], *faults)
+    assert ("does not list" in text, cluster.posts) == (True, [])
 
 
 LOCAL_LOG = ["starting migration of VM 100 to node 'pve2' (10.99.0.2)"]
