@@ -1,11 +1,10 @@
 """Test each refusal of a power action, also with each of its requests late or lost.
 
-The action must still be refused, or its answer must say what was not checked, or the reference must
-list that limit. To cover a new refusal, add it to REFUSALS.
+The action must still be refused, unless its entry names the request as an exception. To cover a new
+refusal, add it to REFUSALS.
 """
 
-import os
-from random import Random
+from itertools import product
 from typing import NamedTuple
 
 import pytest
@@ -22,6 +21,7 @@ from tests.support.power_states import (
     MIGRATED,
     REMOTE_LOG,
     RUNNING,
+    SAVED_MEMORY,
     STOPPED,
     VM,
     accept_action,
@@ -30,7 +30,6 @@ from tests.support.power_states import (
 from tests.support.scenarios import healthy_recording
 from tests.support.tasks import DAY
 
-SAMPLE_SIZE = int(os.environ.get("REFUSAL_CASES", "6"))  # for each refusal
 FAULTS = {
     "2 s": {"seconds": 2},
     "5.5 s": {"seconds": 5.5},
@@ -38,6 +37,8 @@ FAULTS = {
     "hangs": {"hangs": True},
     "not forwarded": {"status": 595, "reason": "No route to host", "data": None},
 }
+LOSSES = ("hangs", "not forwarded")
+OWN_TASKS = ("/pve1/tasks?",)  # the replay derives them from the list of the node
 NO_QUORUM = (
     set_row("/cluster/status", "type", "cluster", quorate=0),
     set_row("/cluster/ha/status/current", "type", "quorum", quorate=0),
@@ -50,12 +51,18 @@ MAY_SEE_OLD = set_response(
 
 
 class Refusal(NamedTuple):
-    """`limits` has the requests whose failure lets the action pass, as the reference says."""
+    """A state in which an action is refused. The exceptions are parts of API paths.
+
+    Attributes:
+        limits: The requests whose loss lets the action pass, as the reference says.
+        unchecked: The requests without which the action may be sent, if its answer says so.
+    """
 
     action: str
     phrase: str
     overrides: tuple
     limits: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
 
 
 def run_task(task_type):
@@ -67,14 +74,18 @@ REFUSALS = {
     "a lock": Refusal("shutdown", "lock", (set_machine("qemu/100", lock="snapshot"),)),
     "a paused VM": Refusal("reboot", "paused", (set_machine("qemu/100", status="paused"),)),
     "a stopped VM": Refusal("reboot", "is stopped", (STOPPED,)),
-    "another action": Refusal("reboot", "in progress", (run_task("qmshutdown"),)),
+    "another action": Refusal(
+        "reboot", "in progress", (run_task("qmshutdown"),), unchecked=OWN_TASKS
+    ),
     "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
     "HA is stopping it": Refusal("start", "HA is stopping", (set_ha_state("request_stop"),)),
     "HA is moving it": Refusal("reboot", "HA is moving", (set_ha_state("migrate"),)),
     "HA has given up": Refusal("reboot", "state error", (set_ha_state("error"),)),
-    "HA and a reboot": Refusal("stop", "its lock", (set_ha_state("started"), run_task("qmreboot"))),
+    "HA and a reboot": Refusal(
+        "stop", "its lock", (set_ha_state("started"), run_task("qmreboot")), unchecked=OWN_TASKS
+    ),
     "no quorum": Refusal("reboot", "no quorum", NO_QUORUM),
-    "a copy": Refusal("start", "must stay off", MIGRATED),
+    "a copy": Refusal("start", "must stay off", MIGRATED, unchecked=OWN_TASKS),
     "a locked copy": Refusal(
         "start", "must stay off", (*MIGRATED, set_machine("qemu/100", lock="migrate"))
     ),
@@ -85,8 +96,13 @@ REFUSALS = {
             *MIGRATED,
             add_task_at(-DAY, "qmclone", 900, log=["creating a clone of VM 900 with ID 9"]),
         ),
+        unchecked=OWN_TASKS,
     ),
     "outdated memory": Refusal("start", "saved memory", (*HIBERNATED, FAILED_RESUME)),
+    "memory without its lock": Refusal(
+        "start", "saved memory", (STOPPED, SAVED_MEMORY), unchecked=("/pending",)
+    ),
+    "a running VM's memory": Refusal("reboot", "saved memory", (SAVED_MEMORY,), ("/pending",)),
     "a removed storage": Refusal(
         "reboot", "does not exist", (OLD_DISK, MAY_SEE_OLD), ("/pending", "/storage")
     ),
@@ -122,11 +138,12 @@ def test_a_late_or_lost_response_does_not_silently_skip_a_refusal(monkeypatch, n
     refusal = REFUSALS[name]
     text, healthy = try_action(monkeypatch, refusal)
     assert (refusal.phrase in text, healthy.posts) == (True, [])
-    cases = [(path, fault) for path in healthy.source_by_path for fault in FAULTS]
-    for path, fault in Random(name).sample(cases, min(SAMPLE_SIZE, len(cases))):
+    for path, fault in product(healthy.source_by_path, FAULTS):
         text, cluster = try_action(monkeypatch, refusal, break_request(healthy, path, fault))
-        is_listed = fault != "2 s" and any(limit in path for limit in refusal.limits)
-        assert not cluster.posts or "Not checked" in text or is_listed, (path, fault, text)
+        is_listed = fault in LOSSES and any(part in path for part in refusal.limits)
+        may_be_unchecked = fault != "2 s" and any(part in path for part in refusal.unchecked)
+        is_admitted = may_be_unchecked and "Not checked" in text
+        assert not cluster.posts or is_listed or is_admitted, (path, fault, text)
 
 
 def hang_nodes_with_backups(count):
