@@ -35,6 +35,7 @@ class Ttl:
     MISSING_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
+    PACKAGES = 10 * MINUTE  # an upgrade in a shell leaves no task
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     RECENT_DISK_LIST = 10 * MINUTE  # in list_storage
@@ -44,7 +45,6 @@ class Ttl:
     CERTIFICATES = HOUR
     STORAGE_GROWTH = HOUR
     DISKS = 6 * HOUR  # also after a timeout, because SMART queries wake sleeping disks
-    PACKAGES = 6 * HOUR
     TOKEN_EXPIRY = 6 * HOUR
     LAST_KNOWN = math.inf  # only stands in for a late response
     IMMUTABLE = DAY  # the log of a finished task, and the run times of a schedule
@@ -59,7 +59,7 @@ class Request(NamedTuple):
     """An API request that has been started. Its `response` may still be pending."""
 
     response: Future[Any]
-    known_problem: Any = None  # the previous response if it showed a problem; used after a timeout
+    known_problem: Any = None  # the previous response if it showed a problem; it can stand in
     cache_age: float | None = None  # seconds since another tool call started it, if one did
 
 
@@ -161,12 +161,20 @@ class ResponseCache:
 
         This includes a response that shows a problem, or whose renewal is pending or has failed.
         """
-        with self._lock:
-            cached = self._entries.get(endpoint.key)
-            answered = cached.last_answered if cached else None
+        answered = self._find_last_answered(endpoint)
         if answered and answered.age < endpoint.cache_ttl:
             return answered.request.response.result()
         return None
+
+    def get_response_age(self, endpoint: Endpoint[Any]) -> float:
+        """Return the age of the endpoint's last response in seconds, or 0 if there is none."""
+        answered = self._find_last_answered(endpoint)
+        return answered.age if answered else 0
+
+    def _find_last_answered(self, endpoint: Endpoint[Any]) -> _Entry | None:
+        with self._lock:
+            cached = self._entries.get(endpoint.key)
+            return cached.last_answered if cached else None
 
     def invalidate(self, endpoint: Endpoint[Any]) -> None:
         """Remove an endpoint's cache entry, so that the next tool call sends a new request."""

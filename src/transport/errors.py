@@ -226,8 +226,12 @@ def is_unanswered(error: object) -> bool:
     """Whether a request got no response from its node: it was lost, not sent or not forwarded."""
     if isinstance(error, OutOfTimeError | NotProxmoxError):
         return True
-    # HTTP 595 and above mean that pveproxy could not forward the request.
-    return isinstance(error, ProxmoxError) and (error.lost or error.status >= 595)
+    return isinstance(error, ProxmoxError) and (error.lost or is_unforwarded(error))
+
+
+def is_unforwarded(error: ProxmoxError) -> bool:
+    """Whether pveproxy could not pass a request on (HTTP 595 and above). That is no timeout."""
+    return error.status >= 595 and not error.lost
 
 
 def is_dropped(error: object) -> bool:

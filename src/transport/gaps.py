@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from ..models import ProxmoxError
-from ..text.times import MINUTE
+from ..text.formatting import format_duration
+from ..text.times import HOUR, MINUTE
 from .cache import Ttl
 from .errors import (
     NotProxmoxError,
@@ -18,7 +19,6 @@ from .errors import (
 
 TIMEOUT_ADVICE = "Try again in a minute, or call list_infrastructure to check the nodes."
 NO_RESPONSE = "no response in time"
-OLD_FIGURES = "; any figures shown are old"
 POSSIBLY_OLD_FIGURES = "; any figures shown may be old"
 WITHHELD = f"not requested, because the request could hang{POSSIBLY_OLD_FIGURES}"
 LOST_TWICE = (
@@ -50,7 +50,7 @@ class GapLog:
 
     def __init__(self) -> None:
         self._gaps: set[Gap] = set()  # needs no lock: adding to a set and copying it are atomic
-        self._outdated: set[tuple[str, str]] = set()  # subjects and nodes
+        self._stand_in_ages: dict[tuple[str, str], float] = {}  # by subject and node
 
     def add(
         self, subject: str, reason: ProxmoxError | str, node: str = "", advice: str = ""
@@ -73,9 +73,9 @@ class GapLog:
             gap = Gap(subject, _describe_error(reason), node, advice)
         self._gaps.add(gap)
 
-    def mark_outdated(self, subject: str, node: str) -> None:
-        """Record that the answer has an earlier response in place of the missing one."""
-        self._outdated.add((subject, node))
+    def mark_outdated(self, subject: str, node: str, age: float) -> None:
+        """Record that the answer has a response, `age` seconds old, in place of the missing one."""
+        self._stand_in_ages[subject, node] = max(age, self._stand_in_ages.get((subject, node), 0))
 
     def __iter__(self) -> Iterator[Gap]:
         gaps = sorted(self._gaps)
@@ -83,9 +83,14 @@ class GapLog:
         for gap in gaps:
             is_stuck = gap.reason == STILL_BEING_READ and gap.node in silent_nodes
             reason = NO_RESPONSE if is_stuck else gap.reason
-            if (gap.subject, gap.node) in self._outdated:
-                reason = reason.removesuffix(POSSIBLY_OLD_FIGURES) + OLD_FIGURES
+            if (age := self._stand_in_ages.get((gap.subject, gap.node))) is not None:
+                reason = reason.removesuffix(POSSIBLY_OLD_FIGURES) + _describe_old_figures(age)
             yield gap._replace(reason=reason)
+
+
+def _describe_old_figures(age: float) -> str:
+    how_old = f"{format_duration(int(age))} old" if age > HOUR else "old"
+    return f"; any figures shown are {how_old}"
 
 
 def _describe_error(error: ProxmoxError) -> str:

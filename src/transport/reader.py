@@ -16,7 +16,7 @@ from .cache import Request, is_answered
 from .deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
 from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
-from .errors import CallCancelledError, NotProxmoxError, OutOfTimeError, is_timeout
+from .errors import CallCancelledError, OutOfTimeError, is_timeout, is_unanswered, is_unforwarded
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .pvestatd import Pvestatd
@@ -54,7 +54,7 @@ class ClusterReader:
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
-        timeouts: Each node's first request that got no answer from Proxmox, even an optional one.
+        timeouts: Each node's first unanswered request, even an optional one. A 595 does not count.
     """
 
     def __init__(self, api: Api, timeout: float | None = None) -> None:
@@ -156,7 +156,7 @@ class ClusterReader:
         result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
-        if not (result.lost or isinstance(result, NotProxmoxError | OutOfTimeError)):
+        if not is_unanswered(result):
             self._record_gap(endpoint, result, node)
             return result
         request, _, _, timeout = self._start_request(endpoint)
@@ -167,10 +167,11 @@ class ClusterReader:
             self.gaps.add(endpoint.gap_label, STILL_BEING_READ, node)
         else:
             self._record_gap(endpoint, result, node)
-            self.timeouts.setdefault(node, result)
-        # A timeout must not hide a problem that the previous cached response reported.
-        if request.known_problem and endpoint.gap_label is not NO_GAP:
-            self.gaps.mark_outdated(endpoint.gap_label, node)
+            if not is_unforwarded(result):
+                self.timeouts.setdefault(node, result)
+        # A missing response must not hide a problem that the previous one reported.
+        if request.known_problem:
+            self.mark_outdated(endpoint, node)
         return request.known_problem or result
 
     def peek[T](
@@ -206,6 +207,12 @@ class ClusterReader:
 
     def has_requested(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         return endpoint.for_node(node).key in self._requests
+
+    def mark_outdated(self, endpoint: Endpoint[Any], node: str) -> None:
+        """Let an endpoint's gap, if it has one, say that its last response stands in."""
+        if endpoint.gap_label is not NO_GAP:
+            age = self.api.cache.get_response_age(endpoint.for_node(node))
+            self.gaps.mark_outdated(endpoint.gap_label, node, age)
 
     def _record_gap(self, endpoint: Endpoint[Any], error: ProxmoxError, node: str) -> None:
         if endpoint.gap_label is not NO_GAP:
@@ -284,8 +291,16 @@ class ClusterReader:
         return wait_for_result(self.prefetch_time_zone(), timeout)
 
     def get_cache_age(self, endpoint: Endpoint[Any], node: str = "") -> float | None:
-        """Return the age of a response in seconds, or None if it does not come from the cache."""
-        return self._start_request(endpoint.for_node(node)).request.cache_age
+        """Return the age of a response from the cache, in seconds. Otherwise return None.
+
+        A request that is pending or has failed has no response, and so no age.
+        """
+        request = self._start_request(endpoint.for_node(node)).request
+        return request.cache_age if is_answered(request.response) else None
+
+    def shares_earlier_request(self, endpoint: Endpoint[Any], node: str = "") -> bool:
+        """Whether an earlier call has sent this request, even if it is still pending."""
+        return self._start_request(endpoint.for_node(node)).request.cache_age is not None
 
     def get_cached_response[T](self, endpoint: Endpoint[T], node: str = "") -> T | None:
         """Return a response from the cache, or None. This never sends a request."""

@@ -418,7 +418,7 @@ def test_an_old_list_that_stands_in_after_a_timeout_gives_no_disk_a_use(age_clie
     client = age_client(3600, delay_response(DISKS, 20), first=[change_disk("sda", wearout=5)])
     result = client.get_all_storage()
     assert {disk.use for disk in result.disks} == {None}
-    assert "figures shown are old" in " ".join(result.notes)
+    assert "figures shown are 1 h old" in " ".join(result.notes)
 
 
 @pytest.mark.parametrize("uptime", [9000, 60])

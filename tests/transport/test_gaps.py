@@ -94,6 +94,6 @@ def test_the_list_for_a_node_names_the_details_that_it_could_not_read(ask, path,
 def test_a_withheld_request_says_once_that_the_figures_are_old(obstacle):
     gaps = GapLog()
     gaps.add("disk health", WithheldError("pve1", obstacle), "pve1")
-    gaps.mark_outdated("disk health", "pve1")
+    gaps.mark_outdated("disk health", "pve1", 60)
     (gap,) = gaps
     assert gap.reason.count("any figures shown are old") == 1

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterator
-from typing import NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict
 
 from ...models import share
 from ...text.sanitize import sanitize
@@ -29,7 +29,6 @@ class ZfsPoolRow(TypedDict, total=False):
 
 ZFS_POOL_NOTICE_RATIO = 0.85  # of a pool's raw size
 ZFS_POOL_DETAILS_TIMEOUT = 5.0
-POOLS_GAP_LABEL = "ZFS pools"
 FAILED_ZFS_POOL_STATES = ("SUSPENDED", "UNAVAIL", "FAULTED")  # the pool has lost too many disks
 ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
     "logs": "log device",
@@ -42,7 +41,7 @@ ZFS_ROLE_BY_SECTION = {  # the sections of `zpool status`
 # it. The cache keeps that for `get_cached_response`.
 ZFS_POOLS: Endpoint[list[ZfsPoolRow]] = Endpoint(
     "nodes/{node}/disks/zfs",
-    POOLS_GAP_LABEL,
+    "ZFS pools",
     PROBE_TIMEOUT,
     cache_ttl=Ttl.LAST_KNOWN,
     max_age=Ttl.ZFS_POOLS,
@@ -54,14 +53,14 @@ class ZfsPool(NamedTuple):
 
     Attributes:
         details: The pool's full status. It is empty if that request failed.
-        late_subject: If an old response stands in, the missing one's name under "Not checked".
+        late_endpoint: The endpoint for which an old response stands in, if there is one.
     """
 
     node: str
     name: str
     health: str
     details: DeviceTree
-    late_subject: str = ""
+    late_endpoint: Endpoint[Any] | None = None
 
 
 def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
@@ -87,15 +86,11 @@ def fetch_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPo
 def _build_details_endpoint(node: str, name: str, pool_count: int = 1) -> Endpoint[DeviceTree]:
     return Endpoint(
         f"nodes/{node}/disks/zfs/{name}",
-        _format_details_gap_label(name),
+        f"errors of ZFS pool {name}",
         ZFS_POOL_DETAILS_TIMEOUT * pool_count,  # the gate sends them in turn
         cache_ttl=Ttl.LAST_KNOWN,
         max_age=Ttl.ZFS_POOL_DETAILS,
     )
-
-
-def _format_details_gap_label(name: str) -> str:
-    return f"errors of ZFS pool {name}"
 
 
 def fetch_last_known_zfs_pools(reader: ClusterReader, nodes: Collection[str]) -> list[ZfsPool]:
@@ -106,7 +101,7 @@ def fetch_last_known_zfs_pools(reader: ClusterReader, nodes: Collection[str]) ->
         pools.append(_add_last_details(reader, pool) if is_late else pool)
     for node, row in _fetch_old_pool_rows(reader, nodes):
         pool = ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), {})
-        pools.append(_add_last_details(reader, pool)._replace(late_subject=POOLS_GAP_LABEL))
+        pools.append(_add_last_details(reader, pool)._replace(late_endpoint=ZFS_POOLS))
     return pools
 
 
@@ -130,7 +125,7 @@ def _add_last_details(reader: ClusterReader, pool: ZfsPool) -> ZfsPool:
             reader.invalidate(endpoint)
             return pool
         details = DeviceTree(errors=details.get("errors", ""))  # damaged files stay damaged
-    return pool._replace(details=details, late_subject=_format_details_gap_label(pool.name))
+    return pool._replace(details=details, late_endpoint=endpoint)
 
 
 def probe_zfs_pool_works(reader: ClusterReader, node: str, name: str) -> bool:
@@ -167,7 +162,7 @@ def fetch_nearly_full_zfs_pools(
     pools += (_parse_pool_usage(node, row) for node, row in _fetch_old_pool_rows(reader, nodes))
     pools = [pool for pool in pools if pool.fullness >= ZFS_POOL_NOTICE_RATIO]
     for pool in pools:
-        reader.gaps.mark_outdated(POOLS_GAP_LABEL, pool.node)  # only if the list has a gap
+        reader.mark_outdated(ZFS_POOLS, pool.node)
     return pools
 
 

@@ -94,7 +94,7 @@ def _fetch_new_statuses(reader: ClusterReader, nodes: list[str]) -> list[Replica
     """Share the health checks' request if it is new, because each takes a cluster-wide lock."""
     endpoints = []
     for node in nodes:
-        is_cached = reader.get_cache_age(REPLICATION_STATUS, node) is not None
+        is_cached = reader.shares_earlier_request(REPLICATION_STATUS, node)
         endpoints.append(
             (LIVE_REPLICATION_STATUS if is_cached else REPLICATION_STATUS).for_node(node)
         )

@@ -285,13 +285,13 @@ def test_the_gap_says_if_an_old_disk_list_is_shown(monkeypatch: Patch, sectors: 
     cluster = ChangingCluster(healthy_recording(*disks))
     cluster.start(monkeypatch)
     client = new_client()
-    assert "are old" not in " ".join(client.get_all_storage().notes)
+    assert "figures shown" not in " ".join(client.get_all_storage().notes)
     cluster.change_to(healthy_recording(*disks, delay_response(DISK_LIST_PATH, 20)))
-    for days in (1, 30):
+    for days, age in ((1, "24 h"), (30, "29 days")):  # the late response of day 1 has arrived
         cluster.clock.now = days * 24 * HOUR
         result = client.get_all_storage()
         (gap,) = (note for note in result.notes if note.startswith("Not checked: disk health"))
-        assert ("any figures shown are old" in gap) is bool(result.disks) is (sectors == "8")
+        assert (f"any figures shown are {age} old" in gap) is bool(result.disks) is (sectors == "8")
 
 
 def test_smart_attributes_are_read_only_after_a_new_disk_list(monkeypatch: Patch) -> None:

@@ -152,10 +152,10 @@ def check_disk_health(context: RuleContext) -> Iterator[Finding]:
 def _explain_age(reader: ClusterReader, node: str) -> str:
     """Give the age of an old list of disks, because a disk may have been replaced since.
 
-    A list that stands in after a timeout has no known age. Its gap says that it is old.
+    A list that stands in for a missing one has its age in the gap.
     """
     age = int(reader.get_cache_age(CACHED_DISK_LIST, node) or 0)
-    if age <= Ttl.RECENT_DISK_LIST or reader.peek(CACHED_DISK_LIST, node, timeout=0) is None:
+    if age <= Ttl.RECENT_DISK_LIST:
         return ""
     return f"This reading is {format_duration(age)} old, and list_storage reads it anew."
 
@@ -383,7 +383,7 @@ def _record_software_raid(reader: ClusterReader, rows: list[tuple[str, DiskRow]]
 def _record_old_readings(reader: ClusterReader, nodes: set[str]) -> None:
     for node in nodes:
         age = reader.get_cache_age(CACHED_DISK_LIST, node) or 0
-        if age > HOUR and not reader.fetch_error(CACHED_DISK_LIST, node):
+        if age > HOUR:
             reason = f"the last reading is {age / HOUR:.0f} h old, and list_storage reads it anew"
             reader.gaps.add("current disk health", reason, node)
 

@@ -78,8 +78,8 @@ def check_zfs_pools(context: RuleContext) -> Iterator[Finding]:
     is_healthy = all(pool.details for pool in pools)
     for pool in fetch_last_known_zfs_pools(reader, context.online):
         if problem := _describe_pool_problem(pool):
-            if pool.late_subject:
-                reader.gaps.mark_outdated(pool.late_subject, pool.node)
+            if pool.late_endpoint:
+                reader.mark_outdated(pool.late_endpoint, pool.node)
             text = join_present(
                 problem,
                 _describe_lost_redundancy(pool),
