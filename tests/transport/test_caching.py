@@ -60,7 +60,7 @@ def test_a_response_that_arrives_too_late_is_used_by_the_next_tool_call(monkeypa
     path, versions = "/nodes/pve2/apt/versions", {"Version": "9.2.12", "OldVersion": "9.2.11"}
     package = {"CurrentState": "Installed", "ManagerVersion": "9.2.11/1"} | versions
     slowed = infrastructure_scenario(
-        "", set_row(path, "Package", "pve-manager", **package), delay_response(path, 5)
+        "", set_row(path, "Package", "pve-manager", **package), delay_response(path, 9)
     )
     first, _ = run_scenario(slowed, monkeypatch)
     assert "updates on pve2: no response in time" in first.text

@@ -128,7 +128,7 @@ def set_package(name, installed, available):
 
 @pytest.mark.parametrize(
     ("seconds", "pause", "is_read_anew"),
-    [(1, 5, True), (2.5, 500, False), (2.5, 700, True), (5, 500, False)],
+    [(1, 5, True), (2.5, 500, False), (2.5, 700, True), (9, 500, False)],
     ids=["fast", "slow", "slow, ten minutes ago", "after its timeout"],
 )
 def test_pending_updates_are_read_anew_unless_that_was_slow(
@@ -150,6 +150,37 @@ def test_pending_updates_are_read_anew_unless_that_was_slow(
     problems = " ".join(client.get_overview().attention)
     assert ("Kernel 7.9.9-1-pve is installed" in problems) is is_read_anew
     assert ("Updates are available" in problems) is not is_read_anew
+
+
+def list_problems_around_an_upgrade(patch, before, pause, *overrides):
+    """Call the overview before and `pause` seconds after an upgrade that brings a new kernel."""
+    manager = set_row(PACKAGES, "Package", "pve-manager", ManagerVersion="9.2.11/1")
+    running = set_response(PVE1_STATUS, UPDATED_VERSIONS | {"pveversion": "pve-manager/9.2.11/1"})
+    base = set_package("pve-manager", "9.2.11", "9.2.11"), manager, running, *overrides
+    cluster = ChangingCluster(healthy_recording(*base, *before))
+    cluster.start(patch)
+    client = new_client()
+    first = " ".join(client.get_overview().attention)
+    kernel = set_package("proxmox-kernel-7.9.9-1-pve-signed", "1", "1")
+    cluster.change_to(healthy_recording(*base, kernel))
+    cluster.clock.sleep(pause)
+    return first, " ".join(client.get_overview().attention)
+
+
+@pytest.mark.parametrize("seconds", [3.6, 7.5])
+def test_a_slow_node_has_its_current_notices(monkeypatch, seconds):
+    pending = [set_package("qemu-server", "1", "2")]
+    delay = delay_response(PACKAGES, seconds)
+    first, later = list_problems_around_an_upgrade(monkeypatch, pending, 3 * DAY, delay)
+    assert "Updates are available on pve1: qemu-server" in first
+    assert "Updates are available" not in later
+    assert "Kernel 7.9.9-1-pve is installed" in later
+
+
+@pytest.mark.parametrize(("pause", "is_read_anew"), [(590, False), (610, True)])
+def test_a_list_without_updates_is_kept_for_ten_minutes(monkeypatch, pause, is_read_anew):
+    _, later = list_problems_around_an_upgrade(monkeypatch, [], pause)
+    assert ("Kernel 7.9.9-1-pve is installed" in later) is is_read_anew
 
 
 def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):

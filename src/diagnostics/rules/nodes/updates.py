@@ -14,7 +14,7 @@ from ....models import Node
 from ....text.formatting import group_by, inflect, join_truncated
 from ....text.sanitize import quote, sanitize
 from ....transport.cache import Ttl
-from ....transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ....transport.endpoint import Endpoint
 from ....transport.endpoints import NODE_STATUS
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_rows
@@ -47,11 +47,11 @@ class PackageRow(TypedDict, total=False):
 
 type PackagesByName = dict[str, PackageRow]  # by name
 
-# To respond, a node opens its package cache, which takes about a second.
+# To respond, a node opens its package cache, which takes one to several seconds.
 PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
     "nodes/{node}/apt/versions",
     "updates",
-    timeout=DETAIL_TIMEOUT,
+    timeout=8.0,
     cache_ttl=Ttl.PACKAGES,
     shows_problem=lambda rows: _shows_problem(parse_rows(rows)),
     slow_after=2.0,
