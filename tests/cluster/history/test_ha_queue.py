@@ -148,10 +148,24 @@ def test_a_guest_that_ha_leaves_off_is_a_problem(ask, stop, arguments):
     assert "Its own status has no errors" not in text
 
 
+@pytest.mark.parametrize("minutes", [20, 5 * 60])
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}])
+def test_a_guest_that_is_off_for_an_unknown_time_gets_a_notice(ask, minutes, arguments):
+    text = ask(*stop_vm("started"), crash(minutes, row_in_gap={}), **arguments).text
+    assert "NOTICE: HA wants VM 100 (web) on pve1 running, but it is stopped. If HA" in text
+    assert LEFT_OFF not in text
+    assert "Its own status has no errors" not in text
+
+
+def test_five_proven_minutes_are_a_warning_although_the_metrics_are_missing(ask):
+    text = ask(*stop_vm("started"), crash(5 * 60, row_in_gap={}), reboot(13)).text
+    assert LEFT_OFF in text
+    assert "NOTICE: HA wants" not in text
+
+
 QUIET = {
     "just rebooted": [reboot(4)],
     "just crashed": [crash(3)],
-    "its node has no metrics": [crash(20, row_in_gap={})],
     "a running task": [reboot(13), add_ha_task(AT_NOW - 9, "qmstart", status=None)],
     "just started": [reboot(13), add_ha_task(AT_NOW - 9, "qmstart")],
     "its node is shutting down": [reboot(13), add_task_at(AT_NOW - 60, "stopall", user=ROOT)],

@@ -91,7 +91,7 @@ def _check_machines_left_off(
         if reader.fetch_boot_time(machine.node) <= since
         if not probe_shutting_down(history, machine.node)
     ]
-    stops = (stop.outdated or stop for stop in fetch_last_stops(history, stopped, ["hour", "day"]))
+    stops = [stop.outdated or stop for stop in fetch_last_stops(history, stopped, ["hour", "day"])]
     if waiting := [stop.machine for stop in stops if stop.bounds[1] <= since]:
         text = (
             f"HA wants {join_machine_labels(waiting)} running, but has not started "
@@ -99,6 +99,14 @@ def _check_machines_left_off(
             "HA's workers may be busy, as with slow shutdowns. See Datacenter > HA."
         )
         yield Finding(Severity.WARNING, text)
+    # Without metrics, a machine may have been off for hours, or only for a moment.
+    if undated := [stop.machine for stop in stops if stop.bounds[0] <= since < stop.bounds[1]]:
+        text = (
+            f"HA wants {join_machine_labels(undated)} running, but "
+            f"{inflect(undated, 'it is', 'they are')} stopped. If HA has not started "
+            f"{inflect(undated, 'it', 'them')} in a minute, see Datacenter > HA."
+        )
+        yield Finding(Severity.NOTICE, text)
 
 
 def _fetch_idle_stopped_machines(
