@@ -5,10 +5,11 @@ The `truth` of each file in tests/recordings/two-nodes says what happened.
 
 import pytest
 
+from src.models import ProxmoxError
 from src.transport.quorum import fetch_membership
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import NO_COROSYNC
-from tests.support.faults import STANDALONE
+from tests.support.faults import STANDALONE, silence_guest_agent
 from tests.support.outcomes import Outcome
 from tests.support.overrides import build_interface, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
@@ -260,6 +261,55 @@ def test_a_qdevice_in_a_guest_goes_down_with_the_node(monkeypatch, overrides):
     advice = advise(monkeypatch, "qdevice-healthy", "pve2", *overrides)
     assert f"NO QUORUM without pve2 (1 of 3 votes, 2 needed). {IN_GUEST}" in advice
     assert "keeps quorum" not in advice
+
+
+def advise_on_last_node(patch, *overrides):
+    """pve2 is off, so pve1 has quorum only with the QDevice's vote."""
+    return advise(patch, "qdevice-back-node-still-off", "pve1", *overrides)
+
+
+def set_address_of_web(address):
+    agent = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
+    return set_response(agent, {"result": [build_interface("eth0", address)]})
+
+
+def test_quorum_does_not_return_with_a_qdevice_whose_guest_cannot_start(monkeypatch):
+    advice = advise_on_last_node(monkeypatch, set_address_of_web(QDEVICE_ADDRESS))
+    assert "The return of pve1 alone does not restore quorum, because the QDevice's guest" in advice
+    assert "returns with pve1" not in advice
+
+
+def test_the_return_of_quorum_depends_on_the_guests_that_may_run_the_qdevice(monkeypatch):
+    advice = advise_on_last_node(monkeypatch, silence_guest_agent(100))
+    assert f"only if the QDevice ({QDEVICE_ADDRESS}) does not run in VM 100 (web)" in advice
+
+
+@pytest.mark.parametrize(
+    "place",
+    [
+        set_address_of_web("10.16.1.6"),
+        set_row("/cluster/status", "name", "pve1", ip=QDEVICE_ADDRESS),
+    ],
+    ids=["elsewhere", "on the node"],
+)
+def test_quorum_returns_with_a_qdevice_that_needs_no_guest(monkeypatch, place):
+    assert "until quorum returns with pve1." in advise_on_last_node(monkeypatch, place)
+
+
+def test_quorum_returns_without_the_qdevices_guest_if_both_nodes_are_online(monkeypatch):
+    advice = advise(monkeypatch, "qdevice-healthy", "pve2", report_address(QDEVICE_ADDRESS))
+    assert "until quorum returns with pve2." in advice
+
+
+@pytest.mark.parametrize("action", ["shutdown", "reboot"])
+def test_a_power_action_neither_looks_for_the_qdevice_nor_refuses_its_guest(monkeypatch, action):
+    scenario = build_recorded_call(QUORUM_BACK, -1, set_address_of_web(QDEVICE_ADDRESS))
+    cluster = ChangingCluster(scenario.recorded)
+    cluster.start(monkeypatch)
+    with pytest.raises(ProxmoxError, match="not recorded"):
+        new_client().set_machine_state("pve1", 100, action)
+    assert [path for path, _ in cluster.posts] == [f"/nodes/pve1/qemu/100/status/{action}"]
+    assert not [path for path in cluster.source_by_path if "/cluster/config" in path]
 
 
 def test_a_qdevice_on_the_node_itself_goes_down_with_it(monkeypatch):

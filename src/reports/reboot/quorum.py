@@ -33,7 +33,7 @@ def explain_quorum(reboot: Reboot, has_ceph: bool) -> Advice:
     if lost_qdevice := _describe_lost_qdevice(reboot, qdevice):
         votes = votes._replace(of_qdevice=0)
     if not votes.is_quorate:
-        return Advice(risks=[_explain_lost_quorum(reboot, votes, absent, lost_qdevice)])
+        return Advice(risks=[_explain_lost_quorum(reboot, votes, absent, qdevice)])
     if reboot.lacks_quorum:  # some votes are missing that we cannot see
         return Advice(risks=["The cluster already has NO QUORUM. Run pvecm status first."])
     # pvecm status counts the QDevice's vote even if the reboot would take the QDevice down.
@@ -104,7 +104,9 @@ def _fetch_nodes_with_unconfirmed_qdevice(reboot: Reboot) -> list[str]:
     return sorted(remaining)
 
 
-def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice: str) -> str:
+def _explain_lost_quorum(
+    reboot: Reboot, votes: Votes, absent: str, qdevice: QDeviceHost | None
+) -> str:
     reader = reboot.reader
     sentences = [
         f"Wait for {node}, which appears to be shutting down." for node in sorted(reboot.leaving)
@@ -117,6 +119,7 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice
         verdict += ", unless it has a QDevice, which pvecm status shows"
     elif votes.present == 1 and votes.total == 2:
         verdict += f", {explain_two_vote_exceptions(reader)}"
+    lost_qdevice = _describe_lost_qdevice(reboot, qdevice)
     sentences.append(join_present(f"{verdict}.", lost_qdevice, separator=" "))
     if reader.fetch_dict(QDEVICE).get("State", QDEVICE_CONNECTED) != QDEVICE_CONNECTED:
         # The other nodes' links are not visible, and a node with a link gets the vote.
@@ -127,15 +130,27 @@ def _explain_lost_quorum(reboot: Reboot, votes: Votes, absent: str, lost_qdevice
             sentences.append(
                 "The other nodes may keep quorum if pvecm status on each of them counts that vote."
             )
-    if fetch_votes_without(reader, reboot.leaving).is_quorate:
-        resets = _explain_resets(reboot)
-        sentences.append(f"No machine can start until quorum returns with {reboot.node}.{resets}")
-    else:
-        sentences.append(
-            f"No machine can start until quorum returns. The return of {reboot.node} alone does "
-            "not restore quorum."
-        )
+    sentences.append(_explain_return(reboot, qdevice))
     return " ".join(sentences)
+
+
+def _explain_return(reboot: Reboot, qdevice: QDeviceHost | None) -> str:
+    """Say whether quorum returns with the node, and what HA does until then."""
+    votes = fetch_votes_without(reboot.reader, reboot.leaving)
+    no_start = "No machine can start until quorum returns"
+    no_return = f"{no_start}. The return of {reboot.node} alone does not restore quorum"
+    if not votes.is_quorate:
+        return f"{no_return}."
+    resets = _explain_resets(reboot)
+    if qdevice and votes.rests_on_qdevice and qdevice.guests:
+        return f"{no_return}, because the QDevice's guest cannot start without quorum.{resets}"
+    if qdevice and votes.rests_on_qdevice and qdevice.unknown:
+        return (
+            f"{no_start}. It returns with {reboot.node} only if the QDevice ({qdevice.address}) "
+            f"does not run in {format_names_or_ids(qdevice.unknown)}, so check that before the "
+            f"reboot.{resets}"
+        )
+    return f"{no_start} with {reboot.node}.{resets}"
 
 
 def _explain_resets(reboot: Reboot) -> str:
