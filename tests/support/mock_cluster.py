@@ -58,6 +58,7 @@ class MockCluster:
             if machine.node == node:
                 responses[f"nodes/{node}/{machine.type}"].append(machine.build_row())
                 responses[f"{machine.path}/status/current"] = machine.build_live_status()
+                responses[f"{machine.path}/pending"] = []  # a start looks there for saved memory
         storage_rows = [s.build_row() for s in self.storages.values() if s.node == node]
         if storage_rows or node in self.nodes:
             responses[f"nodes/{node}/storage"] = storage_rows
