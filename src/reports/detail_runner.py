@@ -34,6 +34,7 @@ from .reboot.advice import (
     fetch_reboot_outcome_details,
     prefetch_reboot_impact,
 )
+from .saved_memory import fetch_saved_memory_details
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
 from .storage_totals import fetch_storage_totals
@@ -44,6 +45,7 @@ type Fetcher = Callable[[Selection], Details]
 
 DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_stop_details,
+    fetch_saved_memory_details,
     fetch_backup_details,
     fetch_retention_details,
     machine_details.fetch_cpu_emulation_note,
@@ -186,7 +188,7 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
     if selection.is_detailed:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:
-        fetchers.append(fetch_stop_details)
+        fetchers += [fetch_stop_details, fetch_saved_memory_details]
     if selection.is_detailed and selection.wants_details:
         fetchers.append(fetch_storage_totals)
     if (selection.is_detailed and selection.shown) or selection.period:

@@ -77,8 +77,6 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
         separator="; ",
     )
     details.update(machine, stopped_by=cause or None)
-    if machine.lock == "suspended" and not probe_hibernated(history, stop):
-        details.update(machine, lock_without_task=True)
     if stop.time and not (stop.window and stop.window.may_have_run_later):
         stop_time = _format_stop_time(stop, reader.fetch_time_formatter())
         details.update(machine, off_since=stop.time, off_since_time=stop_time)
