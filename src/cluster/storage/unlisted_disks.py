@@ -23,6 +23,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ...models import Machine
+from ...transport.deadlines import REBOOT_CHECK_TIMEOUT
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
 from ..disks.device_names import has_device_path
@@ -92,7 +93,7 @@ def fetch_missing_disk_ids(
 ) -> list[Device]:
     """Return those of a guest's disks in /dev/disk/by-id that a new list without SMART lacks.
 
-    Returns [] if LVM is slow, or if that list is late, withheld or empty. A path such as /dev/sdb
+    Returns [] if LVM hangs, or if that list is late, withheld or empty. A path such as /dev/sdb
     is not judged, because it may be an iSCSI LUN, and neither is an ID that names an optical drive.
     """
     needed = [
@@ -101,9 +102,11 @@ def fetch_missing_disk_ids(
         if _can_be_judged(disk) and ID_PATH.match(disk.name) and not OPTICAL_MODEL.search(disk.name)
     ]
     # If a disk blocks LVM, the list hangs too, and the gate would then withhold the ZFS pools.
-    if not needed or is_timeout(reader.fetch(VOLUME_GROUPS, machine.node)):
+    volume_groups = replace(VOLUME_GROUPS, timeout=REBOOT_CHECK_TIMEOUT)
+    if not needed or is_timeout(reader.fetch(volume_groups, machine.node)):
         return []
-    rows = reader.peek(LIVE_DISK_LIST, machine.node)
+    disk_list = replace(LIVE_DISK_LIST, timeout=REBOOT_CHECK_TIMEOUT)
+    rows = reader.peek(disk_list, machine.node, disk_list.timeout)
     unlisted = _select_unlisted(needed, rows or []) or []
     return [disk.device for disk in unlisted if not disk.may_be_remote]
 
