@@ -32,6 +32,7 @@ JSON_ENCODER = json.JSONEncoder(default=vars)  # its output is longer than eithe
 
 type ToolResult = Infrastructure | Machines | Storages | PowerResult
 type RenderedResult = tuple[str, dict[str, Any]]
+type Entry = tuple[object, list[object]]  # a line, and the list that has it
 # The items of each table and the function that renders one, by heading or by field.
 type Tables = Mapping[str, tuple[Sequence[Any], Callable[[Any], object]]]
 
@@ -126,11 +127,12 @@ def _fit(
 ) -> tuple[int, str]:
     """Shorten one form of an answer if necessary, and add as many rows as fit.
 
-    Problems are cut only after everything else. Returns the number of omitted rows,
-    and a note on all omissions or "".
+    Usage tables are cut first, and problems only after everything else. Returns the number of
+    omitted rows, and a note on all omissions or "".
     """
     limit = MAX_RESPONSE_CHARS - RESERVED_CHARS
-    entries = [(line, part) for part in form.values() if isinstance(part, list) for line in part]
+    omitted_tables = _remove_usage_tables(form, heading, tables, limit)
+    entries = _list_entries(form)
     problems = [entry for entry in entries if _is_problem(entry[0])]  # the most severe first
     others = [entry for entry in entries if not _is_problem(entry[0])]
     others.sort(key=lambda entry: _measure(entry[0]))
@@ -152,6 +154,7 @@ def _fit(
     omitted = join_present(
         omitted_problems and f"the {pluralize(omitted_problems, 'least severe problem')}",
         omitted_rows and pluralize(omitted_rows, "more row"),
+        omitted_tables and f"{pluralize(omitted_tables, 'table')} of usage over time",
         omitted_lines and pluralize(omitted_lines, "long line"),
         separator=" and ",
     )
@@ -159,11 +162,30 @@ def _fit(
     return omitted_rows, omitted and note.rstrip()
 
 
+def _list_entries(form: dict[str, Any]) -> list[Entry]:
+    return [(line, part) for part in form.values() if isinstance(part, list) for line in part]
+
+
+def _remove_usage_tables(form: dict[str, Any], heading: str, tables: Tables, limit: int) -> int:
+    """Remove usage tables until the rest of a form and all its rows fit. Count them."""
+    usage_tables = [entry for entry in _list_entries(form) if _is_usage_table(entry[0])]
+    if not usage_tables:
+        return 0
+    row_chars = sum(
+        _measure(render_row(item)) for items, render_row in tables.values() for item in items
+    )
+    return _remove_last_lines(usage_tables, _measure([heading, form]) + row_chars - limit)
+
+
+def _is_usage_table(line: object) -> bool:
+    return isinstance(line, str) and "\n" in line  # no other entry of a section has a line break
+
+
 def _is_problem(line: object) -> bool:
     return isinstance(line, str) and bool(PROBLEM_PREFIX.match(line))
 
 
-def _remove_last_lines(entries: list[tuple[object, list[object]]], excess: float) -> int:
+def _remove_last_lines(entries: list[Entry], excess: float) -> int:
     """Remove the last lines from their lists until `excess` characters are saved. Count them."""
     count = 0
     while entries and excess > 0:

@@ -8,9 +8,13 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from src.app.rendering.response import render
 from src.diagnostics.usage import records
 from src.diagnostics.usage.analysis import fetch_analysis
 from src.diagnostics.usage.samples import Metric
+from src.models import Machine
+from src.reports.machines import MachineReport
+from src.reports.sections import Layout, Section
 from src.text.formatting import format_percent
 from src.text.times import DAY, HOUR, MINUTE, WEEK
 from tests.support.cluster import GIB
@@ -371,6 +375,21 @@ def test_the_longest_tables_of_three_machines_are_complete_in_both_forms(ask):
     assert all(table in answer.text for table in tables)
     assert len(answer.data["machines"]) == 3
     assert "Not shown" not in answer.text + str(answer.data["notes"])
+
+
+def test_tables_give_way_to_rows_and_problems_and_the_answer_says_so():
+    tables = [f"VM {vm_id}: averages while it ran" + f"\n  {USUAL}" * 36 for vm_id in range(3)]
+    problems = [f"WARNING: Problem {number} {'x' * 240}." for number in range(100)]
+    tags = tuple(f"customer-{number}-{'x' * 30}" for number in range(80))
+    machine = Machine(vm_id=100, node="pve1", type="qemu", status="running", tags=tags)
+    report = MachineReport(summary="", machines=[machine] * 3, total=3, notes=tables + problems)
+    layout = Layout(after_rows=[Section(TITLE, tables), Section("Problems", problems)])
+    text, content = render(report.with_layout(layout))
+    assert len(content["machines"]) == text.count("customer-0-") == 3
+    for form in (text, "\n".join(content["notes"])):
+        assert all(problem in form for problem in problems)
+        assert [table in form for table in tables] == [True, False, False]
+        assert form.endswith("Not shown: 2 tables of usage over time, to keep the answer short.")
 
 
 def test_four_machines_have_no_table_and_keep_no_samples(ask, monkeypatch):
