@@ -85,12 +85,11 @@ def _list_boundaries(period: Span, scale: Scale, step: int, times: TimeFormatter
         # The weekly rows of Proxmox VE 8 begin on Thursdays, like Unix time.
         weekday = THURSDAY if step >= WEEK else MONDAY
         first_day -= timedelta(days=(first_day.weekday() - weekday) % 7)
-    clock = datetime.combine(first_day, time(), times.zone)
-    boundaries = {clock.timestamp()}
-    while clock.timestamp() < period.end:
-        clock += timedelta(seconds=scale.length)
-        boundaries.add(clock.timestamp())
-        repetition = clock.replace(fold=1).timestamp()  # later only if the clocks go back
-        if scale.length <= HOUR and repetition > clock.timestamp():
-            boundaries.add(repetition)
+    clocks = [datetime.combine(first_day, time(), times.zone)]
+    while clocks[-1].timestamp() < period.end:
+        clocks.append(clocks[-1] + timedelta(seconds=scale.length))
+    boundaries = {clock.timestamp() for clock in clocks}
+    if scale.length <= HOUR:
+        # With fold=1, a time is later only if the clocks go back.
+        boundaries |= {max(c.timestamp(), c.replace(fold=1).timestamp()) for c in clocks}
     return sorted(boundaries)

@@ -77,3 +77,12 @@ def test_a_longer_or_shorter_line_is_complete(zone, since, extra_hours, days, li
 def test_a_shortened_line_without_a_row_of_its_own_is_not_called_empty():
     lines = build_lines("America/St_Johns", "2027-03-13", 71, step=6 * HOUR)
     assert lines[3:5] == ["Sat 2027-03-13 18:00 NST | 21%", "Sun 2027-03-14 06:00 | 27%"]
+
+
+def test_a_repeated_midnight_on_the_first_day_has_a_line_of_its_own():
+    assert build_lines("America/Havana", "2026-11-01T00:00", 4) == [
+        "Sun 2026-11-01 00:00 CDT | 1% (1%)",
+        "Sun 2026-11-01 00:00 CST | 2% (2%)",
+        "Sun 2026-11-01 01:00 | 3% (3%)",
+        "Sun 2026-11-01 02:00 | 4% (4%)",
+    ]
