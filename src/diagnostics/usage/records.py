@@ -173,8 +173,12 @@ def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
     return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")
 
 
-def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: object) -> Record:
-    samples = parse_samples(data, query.span, combine, query.created, query.for_table)
+def _parse_machine_record(
+    query: MachineQuery, combine: ValueCombiner, data: object, is_memory_on_node: bool | None = None
+) -> Record:
+    samples = parse_samples(
+        data, query.span, combine, query.created, query.for_table, is_memory_on_node
+    )
     # A row that spans a migration mixes the load on two nodes, so `select_span` leaves it out.
     during_peaks = {
         peak: summarize(samples.select_span(span)) for peak, span in query.during_peaks.items()
@@ -187,7 +191,8 @@ def _parse_machine_record(query: MachineQuery, combine: ValueCombiner, data: obj
 
 def _add_maxima(query: MachineQuery, record: Record, data: object) -> Record:
     # The maxima of the two directions may be from different minutes, so their sum could overstate.
-    maxima = _parse_machine_record(query, max, data)
+    # One boot gives a row's maximum the node's memory figure, so the averages choose the figure.
+    maxima = _parse_machine_record(query, max, data, record.summary.is_memory_on_node)
     during_peaks = {
         peak: summary.with_maxima(maxima.during_peaks[peak])
         for peak, summary in record.during_peaks.items()

@@ -135,13 +135,14 @@ def parse_samples(
     combine: ValueCombiner = add,
     created: float = 0,
     with_sizes: bool = False,
+    is_memory_on_node: bool | None = None,
 ) -> Samples:
     """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
     `combine` turns the disk read and write rates into one value. It does the same for the incoming
     and outgoing network rates. The rows that begin before `created` are omitted, because a machine
     inherits the RRD data of earlier machines with its ID. `with_sizes` adds the metrics that only
-    the usage table needs.
+    the usage table needs. `is_memory_on_node` chooses a VM's memory figure; by default the rows do.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     starts: list[float] = []
@@ -167,7 +168,7 @@ def parse_samples(
         period = Span(min(starts[0], period.start), max(ends[-1], period.end))
     elif starts:
         starts[0], ends[-1] = max(starts[0], period.start), min(ends[-1], period.end)
-    columns = _parse_columns(measured_rows, combine)
+    columns = _parse_columns(measured_rows, combine, is_memory_on_node)
     if with_sizes:
         columns[Metric.CORE_COUNT] = _parse_column(measured_rows, "maxcpu")
         columns[Metric.ROOT_DISK] = _parse_column(measured_rows, "disk")
@@ -186,7 +187,9 @@ def _parse_column(rows: list[RrdRow], name: str) -> Column:
     return values if is_numeric else list(map(parse_number, values))
 
 
-def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, Column]:
+def _parse_columns(
+    rows: list[RrdRow], combine: ValueCombiner, is_memory_on_node: bool | None
+) -> dict[Metric, Column]:
     parse_column = partial(_parse_column, rows)
     cpu = parse_column("cpu")
     sent = parse_column("netout")
@@ -210,7 +213,7 @@ def _parse_columns(rows: list[RrdRow], combine: ValueCombiner) -> dict[Metric, C
     on_node = parse_column("memhost")
     if any(on_node):
         columns[Metric.MEMORY_ON_NODE] = on_node
-        memory = _choose_vm_memory(memory, on_node)
+        memory = _choose_vm_memory(memory, on_node, is_memory_on_node)
     disk = _combine_columns(combine, parse_column("diskread"), parse_column("diskwrite"))
     return columns | {
         Metric.MEMORY: memory,
@@ -224,12 +227,14 @@ def _combine_columns(combine: ValueCombiner, first: Column, second: Column) -> C
     return [None if a is None or b is None else combine(a, b) for a, b in pairs]
 
 
-def _choose_vm_memory(memory: Column, on_node: Column) -> Column:
+def _choose_vm_memory(memory: Column, on_node: Column, is_on_node: bool | None) -> Column:
     """Return a VM's memory inside the guest, or on the node if the guest mostly reported none.
 
     Proxmox records the node's figure whenever the guest reports none, as during its boot. Such a
     row counts for the guest only if it is below the guest's median, as when a VM no longer boots.
     """
+    if is_on_node:
+        return on_node
     inside = [None if a == b else a for a, b in zip(memory, on_node, strict=True)]
     if inside == memory:
         return inside
@@ -243,7 +248,7 @@ def _choose_vm_memory(memory: Column, on_node: Column) -> Column:
             for recorded, used in zip(memory, inside, strict=True)
         ]
     omitted_rows = inside.count(None) - memory.count(None)
-    return inside if omitted_rows <= len(reported) else on_node
+    return inside if is_on_node is False or omitted_rows <= len(reported) else on_node
 
 
 def _discard_glitches(rates: Column) -> Column:

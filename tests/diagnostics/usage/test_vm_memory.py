@@ -3,8 +3,10 @@
 import pytest
 
 from src.diagnostics.usage.samples import Metric, parse_samples, summarize
+from src.text.times import HOUR
 from tests.support.cluster import GIB
 from tests.support.overrides import set_response
+from tests.support.replay import normalize_path
 from tests.support.rrd import MIB, UNLIMITED_SPAN
 from tests.support.scenarios import NOW
 
@@ -16,10 +18,10 @@ HUGE_PAGES = (2 * GIB, 46 * MIB)
 BEFORE_UPGRADE = (2 * GIB, None)
 
 
-def build_rows(states):
-    """Return a row for each state, one minute apart, up to the present."""
+def build_rows(states, step=60):
+    """Return a row for each state, `step` seconds apart, up to the present."""
     return [
-        {"time": NOW - 60 * age, "cpu": 0.1, "maxcpu": 2, "mem": inside, "memhost": on_node}
+        {"time": NOW - step * age, "cpu": 0.1, "maxcpu": 2, "mem": inside, "memhost": on_node}
         for age, (inside, on_node) in zip(reversed(range(len(states))), states, strict=True)
     ]
 
@@ -77,3 +79,27 @@ def test_a_guest_that_rarely_reports_keeps_the_high_and_the_low_figures_of_the_n
 
 def test_a_guest_that_never_reports_has_the_figure_of_the_node():
     assert summarize_memory([WINDOWS_BOOT] * 3) == (8 * GIB, 8 * GIB, True)
+
+
+def ask_with_coarse_rows(ask, averages, maxima):
+    responses = [
+        set_response(
+            normalize_path(f"/nodes/pve1/qemu/100/rrddata?timeframe=year{options}"),
+            build_rows(states, 6 * HOUR),
+        )
+        for options, states in {"": averages, "&cf=MAX": maxima}.items()
+    ]
+    return ask(*responses, tool="list_machines", name="100", since="40d").text
+
+
+def test_boots_in_most_coarse_rows_do_not_raise_the_peak_of_a_windows_vm(ask):
+    maxima = [WINDOWS_BOOT, WINDOWS_BOOT, (3 * GIB, 8 * GIB)]
+    text = ask_with_coarse_rows(ask, [WINDOWS] * 3, maxima)
+    assert "memory average 2.0 GiB, peak 3.0 GiB" in text
+
+
+def test_the_peak_is_the_figure_of_the_node_if_the_average_is(ask):
+    averages = [(3 * GIB, 3 * GIB), (3 * GIB, 3 * GIB), LINUX]
+    maxima = [(3 * GIB, 3 * GIB), (3 * GIB, 3 * GIB), (4 * GIB, 6 * GIB)]
+    text = ask_with_coarse_rows(ask, averages, maxima)
+    assert "memory on the node average 3.0 GiB, peak 6.0 GiB" in text
