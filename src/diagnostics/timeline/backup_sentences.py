@@ -67,7 +67,7 @@ def _describe_results(
         text = f"{actor} failed to back up {_format_backups(formatter, group, failures)}"
         text += _format_errors(failures)
         if successes:
-            machines = pluralize(_count_machines(formatter, successes), "machine")
+            machines = _format_other_machines(formatter, successes)
             text += f"; backed up {machines}{_format_nodes(formatter, group)}"
         return text + _format_failed_thaws(formatter, results)
     is_large = len({result.vm_id for result in results}) > MAX_NAMES_IN_ROUTINE_EVENT
@@ -76,6 +76,12 @@ def _describe_results(
     latest = "; this is the latest backup" if group[0].is_latest_backup else ""
     text = f"{actor} backed up {_format_backups(formatter, group, successes)}"
     return text + _format_failed_thaws(formatter, results) + latest
+
+
+def _format_other_machines(formatter: NameFormatter, successes: list[MachineBackup]) -> str:
+    if formatter.is_filtered:
+        return _format_machine_names(formatter, successes)
+    return pluralize(_count_machines(formatter, successes), "machine")
 
 
 def _format_failed_thaws(formatter: NameFormatter, results: list[MachineBackup]) -> str:

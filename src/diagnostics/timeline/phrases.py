@@ -29,12 +29,17 @@ STILL_RUNNING_SUFFIX = "; the task is still running"
 
 
 class NameFormatter:
-    """Formats the names of users and machines for the sentences of one timeline."""
+    """Formats the names of users and machines for the sentences of one timeline.
+
+    A filtered timeline has only its machines' part of a job, a bulk action or a reboot. A plain
+    count would read as that of the whole action.
+    """
 
     def __init__(self, scope: TimelineScope, names: MachineNames) -> None:
         self.times = scope.reader.fetch_time_formatter()
         self.nodes = set(scope.reader.nodes)
         self.is_cluster = len(self.nodes) > 1
+        self.is_filtered = scope.vm_ids is not None
         self.serving_node = scope.reader.fetch_serving_node() if self.is_cluster else ""
         self._token_id = scope.reader.settings.token_id
         self._names = names
@@ -60,12 +65,16 @@ class NameFormatter:
         """
         count = len({entry.subject for entry in entries})
         is_routine = entries[0].importance < Importance.DISRUPTION
-        if count > (MAX_NAMES_IN_ROUTINE_EVENT if is_routine else MAX_NAMES):
+        max_names = MAX_NAMES_IN_ROUTINE_EVENT if is_routine else MAX_NAMES
+        if count > max_names and not self.is_filtered:
             return pluralize(count, "machine")
         return self.format_names((entry.vm_id, entry) for entry in entries if entry.vm_id)
 
     def format_names(self, machines: Iterable[tuple[int, Entry]]) -> str:
-        return join_or_count(self.list_names(machines))
+        names = self.list_names(machines)
+        if self.is_filtered and len(names) > MAX_NAMES:
+            return f"{len(names):,} of the listed machines"
+        return join_or_count(names)
 
     def list_names(self, machines: Iterable[tuple[int, Entry]]) -> list[str]:
         """Return the distinct names of machines, given pairs of a vm_id and a timeline entry.

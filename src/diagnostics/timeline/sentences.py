@@ -8,6 +8,7 @@ from ...cluster.history.outages import Onset, SignOfLife
 from ...cluster.tasks.task import ROOT_USER, Task
 from ...cluster.tasks.task_types import MACHINE_SUBJECT, Operation
 from ...text.formatting import MAX_NAMES, inflect, join_truncated
+from ...text.names import join_or_count
 from ...text.sanitize import quote, sanitize
 from ..explanations.stops import UNCLEAN_BOOT
 from .backup_sentences import describe_backups
@@ -153,7 +154,7 @@ def _format_action(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
     if len(storages) == 1 and "" not in storages:
         action += f" from storage {quote(storages.pop())}"
     if clones := [(entry.details.new_vm_id, entry) for entry in group if entry.details.new_vm_id]:
-        action += f" to {formatter.format_names(clones)}"
+        action += f" to {join_or_count(formatter.list_names(clones))}"
     names_node = "{node}" in task.type_info.phrase
     needs_node = ((first.failed or first.is_ha_start) and formatter.is_cluster) or not first.vm_id
     return f"{action} on {format_nodes(group)}" if needs_node and not names_node else action

@@ -14,7 +14,7 @@ from tests.truth.checks.claims import (
     parse_claims,
     parse_subjects,
 )
-from tests.truth.cluster.history import HOUR, MINUTE, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, Guest, Span, Verb
 
 MAX_UNSTATED_SECONDS = 15 * MINUTE  # by which a range may end before its last action ended
 
@@ -51,6 +51,7 @@ def check_timeline(case: Case) -> Iterator[Fault]:
         yield from check_claims(case, event["text"], claims, others)
         yield from _check_fields_agree_with_text(case, event)
         yield from _check_stop_mode_tally(case, event)
+        yield from _check_guest_counts(case, event)
         yield from _check_machine_was_on_node(case, event["text"], claims)
 
 
@@ -105,6 +106,30 @@ def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:
         count = len({fact.guest for fact in stops if fact.span.touches(span)})
         if count < int(tally["count"].replace("it", "1")):
             yield Fault(f"the backups stopped {count} machines", event["text"], span)
+
+
+def _check_guest_counts(case: Case, event: Row) -> Iterator[Fault]:
+    """Check the counts of machines. A plain count of a job's backups reads as that of all."""
+    text, span = event["text"], find_event_span(event)
+    listed_ids = {row["vm_id"] for row in case.get_list("machines")}.intersection(event["vm_ids"])
+    if any(int(count) > len(listed_ids) for count in phrases.LISTED_GUESTS.findall(text)):
+        yield Fault(f"the event has {len(listed_ids)} of the listed machines", text, span)
+    if tally := phrases.COUNTED_BACKUPS.search(text):
+        saved = _list_saved_guests(case, event)
+        if int(tally["count"]) < len(saved):
+            yield Fault(f"the task backed up {len(saved)} machines", text, span)
+
+
+def _list_saved_guests(case: Case, event: Row) -> set[Guest]:
+    """Return the guests that the first backup task of an event saved."""
+    tasks = [t for t in case.history.tasks if (t.type, t.node) == ("vzdump", event["node"])]
+    task = max((t for t in tasks if t.span.start <= event["time"]), key=lambda t: t.span.start)
+    return {
+        fact.guest
+        for fact in case.history.facts
+        if (fact.verb, fact.node, fact.succeeded) == (Verb.BACKUP, task.node, True)
+        and task.span.contains(fact.span)
+    }
 
 
 def _parse_findings(case: Case) -> Iterator[tuple[str, list[Claim]]]:

@@ -101,7 +101,9 @@ HEDGE = re.compile(
 )
 
 GUEST = re.compile(r"\b(?P<noun>VM|CT|machine) (?P<id>\d{3})(?: \((?P<name>[a-z]+-\d\d)\))?")
-UNNAMED_GUESTS = re.compile(r"\d+ machines|backed up 1 machine")
+UNNAMED_GUESTS = re.compile(r"\d+ (?:of the listed )?machines|backed up 1 machine")
+LISTED_GUESTS = re.compile(r"(?P<count>\d+) of the listed machines")
+COUNTED_BACKUPS = re.compile(r"; backed up (?P<count>\d+) machine")
 NODE = re.compile(r"pve\d")
 PLACE = re.compile(rf"\b(?:on|from|with node) {_NODES}")
 PLACE_OF_FAILURE = re.compile(rf"(?:failed on|from(?= .* to pve.* failed)) {_NODES}")
@@ -215,6 +217,7 @@ READ_ELSEWHERE = (
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
     *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS),
     r"Also running then, and destroyed since",
+    r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
     UNCONFIRMED,
     r"^Stopped(?: since|:)|^Last stop on record",

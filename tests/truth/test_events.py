@@ -1,0 +1,87 @@
+"""Events that need a particular history. Each answer passes the checks, and its false twin fails.
+
+The only node, pve1, runs VM 100 (web-00) and VM 101 (db-01), which start at boot.
+"""
+
+import json
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from tests.support.mcp_client import Answer
+from tests.truth.calls import Call, find_faults, make_call
+from tests.truth.checks.case import Kind
+from tests.truth.cluster import backups, guest_actions, node_actions
+from tests.truth.cluster.generator import EARLIEST_NOW
+from tests.truth.cluster.history import DAY, HOUR, BackupJob, History, Node, Span
+from tests.truth.cluster.simulation import Simulation
+from tests.truth.proxmox.api import Api
+from tests.truth.proxmox.replay import Loss
+
+MIDNIGHT, NOW = EARLIEST_NOW, EARLIEST_NOW + 12 * HOUR
+WEEK = Span(NOW - 7 * DAY, NOW)
+WEB, DB = "VM 100 (web-00)", "VM 101 (db-01)"
+
+
+@pytest.fixture
+def sim():
+    node = Node("pve1")
+    sim = Simulation(History(9, MIDNIGHT - 9 * DAY, NOW, {"pve1": node}), Random(1))
+    node_actions.boot(sim, node)
+    add_vms(sim, 2)
+    return sim
+
+
+def add_vms(sim, count):
+    for _ in range(count):
+        guest_actions.create(sim, "pve1", "bob@pve", "qemu", starts=True).onboot = True
+
+
+@pytest.fixture
+def ask(sim, monkeypatch):
+    """Provide a function that checks the overview, or with `name` a list, and returns its case."""
+
+    def ask(name=None, period=WEEK):
+        sim.run_until(NOW)
+        sim.history.facts.sort(key=lambda fact: fact.span.start)
+        guest = next((guest for guest in sim.history.guests if guest.name == name), None)
+        arguments = {"name": name} if name else {}
+        if period:
+            arguments |= {"since": str(period.start), "until": str(period.end)}
+        tool = "list_machines" if name else "list_infrastructure"
+        case = make_call(
+            Api(sim.history), Call(tool, period, guest, Loss(), arguments), monkeypatch
+        )
+        assert find_faults(case) == []
+        return case
+
+    return ask
+
+
+def list_kinds_after_edit(case, true, false):
+    """Replace a phrase in both forms of an answer, and return the kinds of its faults."""
+    assert true in case.answer.text
+    data = json.loads(json.dumps(case.answer.data).replace(true, false))
+    answer = Answer(case.answer.text.replace(true, false), False, data)
+    return {fault.kind for fault in find_faults(replace(case, answer=answer, claims_by_event={}))}
+
+
+@pytest.mark.parametrize(
+    ("more_vms", "name", "true", "false"),
+    [
+        (11, None, "12 machines", "11 machines"),
+        (11, "-", "12 of the listed machines", "14 of the listed machines"),
+        (1, "-", f"{DB}, VM 102 (mail-02)", "1 machine"),
+        (1, "-", DB, WEB),
+    ],
+)
+def test_a_failed_job_has_the_machines_that_it_backed_up(
+    sim, ask, monkeypatch, more_vms, name, true, false
+):
+    add_vms(sim, more_vms)
+    failures = iter([True])  # only the first backup fails
+    monkeypatch.setattr(sim, "chance", lambda _: next(failures, False))
+    sim.history.job = BackupJob(1, "snapshot", ())
+    sim.schedule(MIDNIGHT + HOUR, backups.run_job)
+    assert Kind.FALSE in list_kinds_after_edit(ask(name), f"backed up {true}", f"backed up {false}")
