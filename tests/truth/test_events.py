@@ -85,3 +85,12 @@ def test_a_failed_job_has_the_machines_that_it_backed_up(
     sim.history.job = BackupJob(1, "snapshot", ())
     sim.schedule(MIDNIGHT + HOUR, backups.run_job)
     assert Kind.FALSE in list_kinds_after_edit(ask(name), f"backed up {true}", f"backed up {false}")
+
+
+def test_a_backup_that_died_with_its_node_has_no_duration(sim, ask):
+    sim.schedule(MIDNIGHT + HOUR, backups.begin_endless_backup, sim.history.guests[0], "bob@pve")
+    sim.schedule(MIDNIGHT + 2 * HOUR, node_actions.lose_power, sim.history.nodes["pve1"], 4 * HOUR)
+    case = ask(period=None)
+    true = "Between 01:00 and 06:00 bob@pve failed"
+    assert Kind.FALSE in list_kinds_after_edit(case, true, "01:00 to 06:00 bob@pve failed")
+    assert Kind.FALSE in list_kinds_after_edit(case, true, true.replace("01:00", "03:00"))

@@ -157,6 +157,14 @@ class Entry:
         return self.end_time - self.time >= LONG_ACTION_SECONDS and not self.is_running
 
     @property
+    def has_unknown_end(self) -> bool:
+        """Whether the task was killed, so that `end_time` is only when Proxmox noticed that."""
+        if not (self.task and self.failed):
+            return False
+        earliest_end = self.backup.earliest_end if self.backup else self.task.end_bounds[0]
+        return earliest_end < self.end_time
+
+    @property
     def is_node_shutdown(self) -> bool:
         """Whether this entry is a node's shutdown, or a reboot that began with one."""
         return self.type is InferredEvent.NODE_SHUTDOWN or bool(self.boot and self.boot.shutdown)

@@ -99,7 +99,9 @@ def _format_time(formatter: NameFormatter, group: EntryGroup, names_today: bool)
     """Format the time of a line, so that it covers all of the line's entries."""
     first = group[0]
     end = max(map(_choose_shown_end, group))
-    is_range = first.window and not first.window.is_exact
+    is_estimate = first.window and not first.window.is_exact
+    # "05:56 to 10:07" would read as the duration of a task that died with its node.
+    is_range = is_estimate or any(entry.is_long and entry.has_unknown_end for entry in group)
     text = formatter.times.format_span(first.time, end, "and" if is_range else "to")
     if names_today and formatter.is_today(first.time):
         text = f"today {text}"

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.backup_nights import (
+    JOB_START_LINE,
     LAST_NIGHT,
     PREVIOUS_BACKUPS,
     PVE1_MACHINES,
@@ -248,3 +249,37 @@ def test_an_old_warning_does_not_taint_the_latest_run(ask_in_the_morning):
     runs = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in (0, 1, 2, 4)]
     (line,) = ask_in_the_morning(warned, *runs, tool="list_infrastructure", since="7d").data["done"]
     assert line.endswith("partly with warnings on pve1, most recently with OK on Thu at 20:00.")
+
+
+KILLED = "unexpected status"
+BOOT = LAST_NIGHT + 4 * HOUR
+FIRST_MACHINE = JOB_START_LINE, "INFO: Starting Backup of VM 100 (qemu)"
+LOCK_TIMEOUT = "ERROR: can't acquire lock '/var/run/vzdump.lock' - got timeout"
+
+
+@pytest.mark.parametrize("arguments", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
+@pytest.mark.parametrize("is_log_lost", [False, True])
+def test_a_killed_backup_ended_between_its_start_and_the_boot(
+    ask_in_the_morning, arguments, is_log_lost
+):
+    backup = add_failed_backup(LAST_NIGHT, KILLED, *FIRST_MACHINE, endtime=BOOT)
+    lost = [set_response(backup_log_path(LAST_NIGHT), None, 500)] if is_log_lost else []
+    (event,) = ask_in_the_morning(backup, *lost, **arguments).data["timeline"]
+    assert event["text"].startswith("Between Thu 20:00 and today 00:00 ")
+
+
+@pytest.mark.parametrize(
+    ("status", "log"),
+    [(KILLED, (JOB_START_LINE, LOCK_TIMEOUT)), ("interrupted by signal", FIRST_MACHINE)],
+    ids=["gave up waiting", "stopped"],
+)
+def test_a_backup_that_logged_its_end_keeps_its_duration(ask_in_the_morning, status, log):
+    backup = add_failed_backup(LAST_NIGHT, status, *log, endtime=BOOT)
+    (line,) = ask_in_the_morning(backup, tool="list_infrastructure").data["done"]
+    assert line.startswith("Thu 20:00 to today 00:00 ")
+
+
+@pytest.mark.parametrize(("seconds", "time"), [(HOUR, "Between 14:00 and 15:00"), (60, "14:00")])
+def test_any_killed_task_has_a_range_if_its_end_is_shown(ask, seconds, time):
+    restore = add_task_at(-4 * HOUR, "qmrestore", 100, seconds=seconds, status=KILLED)
+    assert f"- {time} alice@pve failed to restore VM 100 (web)" in ask(restore).text

@@ -52,6 +52,7 @@ def check_timeline(case: Case) -> Iterator[Fault]:
         yield from _check_fields_agree_with_text(case, event)
         yield from _check_stop_mode_tally(case, event)
         yield from _check_guest_counts(case, event)
+        yield from _check_duration(case, event)
         yield from _check_machine_was_on_node(case, event["text"], claims)
 
 
@@ -106,6 +107,15 @@ def _check_stop_mode_tally(case: Case, event: Row) -> Iterator[Fault]:
         count = len({fact.guest for fact in stops if fact.span.touches(span)})
         if count < int(tally["count"].replace("it", "1")):
             yield Fault(f"the backups stopped {count} machines", event["text"], span)
+
+
+def _check_duration(case: Case, event: Row) -> Iterator[Fault]:
+    """Check that a task which died with its node is not said to have lasted until the boot."""
+    if event["succeeded"] is False and phrases.DURATION.search(event["text"]):
+        span = find_event_span(event)
+        for task in case.history.tasks:
+            if (task.node, task.span, task.status) == (event["node"], span, "unexpected status"):
+                yield Fault("the task died earlier", event["text"], span)
 
 
 def _check_guest_counts(case: Case, event: Row) -> Iterator[Fault]:

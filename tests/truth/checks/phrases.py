@@ -122,6 +122,7 @@ TIME = re.compile(
     r"(?P<hour>\d\d):(?P<minute>\d\d)"
 )
 RANGE_JOINER = re.compile(r" (?:to|and) ")
+DURATION = re.compile(r"^(?:\S+ )?\d\d:\d\d to ")
 COUNT = re.compile(r"(?P<least>\d+) (?:or more )?times|twice")
 BEFORE_OUTAGE = re.compile(r"later went offline|before or when")
 OR_EARLIER = re.compile(r"or earlier")
