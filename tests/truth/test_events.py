@@ -94,3 +94,61 @@ def test_a_backup_that_died_with_its_node_has_no_duration(sim, ask):
     true = "Between 01:00 and 06:00 bob@pve failed"
     assert Kind.FALSE in list_kinds_after_edit(case, true, "01:00 to 06:00 bob@pve failed")
     assert Kind.FALSE in list_kinds_after_edit(case, true, true.replace("01:00", "03:00"))
+
+
+def switch_off_every_night(sim):
+    for day in range(-7, 0):
+        node = sim.history.nodes["pve1"]
+        sim.schedule(MIDNIGHT + day * DAY + 23 * HOUR, node_actions.shut_down, node, 7 * HOUR)
+
+
+def stop_db_on_four_evenings(sim):
+    for day in (-6, -5, -3, -2):
+        db = sim.history.guests[1]
+        sim.schedule(MIDNIGHT + day * DAY + 18 * HOUR, guest_actions.stop, db, "bob@pve")
+
+
+@pytest.mark.parametrize(
+    ("name", "machines", "reservation"),
+    [
+        (None, f"{WEB}, {DB} were", ", but not every machine every time"),
+        ("db-01", f"{DB} was", ", but not every time"),
+    ],
+)
+def test_a_vm_that_ran_on_three_of_seven_nights_was_not_stopped_every_time(
+    sim, ask, name, machines, reservation
+):
+    switch_off_every_night(sim)
+    stop_db_on_four_evenings(sim)
+    case = ask(name)
+    steps = f"once a day; {machines} stopped and started again"
+    assert list_kinds_after_edit(case, f"{steps}{reservation}.", f"{steps}.") == {Kind.FALSE}
+
+
+@pytest.mark.parametrize(
+    "period", [WEEK, Span(MIDNIGHT - 6 * DAY + HOUR, NOW)], ids=["by day", "in the first night"]
+)
+def test_vms_that_ran_every_night_get_no_reservation_whenever_the_period_begins(sim, ask, period):
+    switch_off_every_night(sim)
+    true = f"once a day; {WEB}, {DB} were stopped and started again"
+    false = f"{true}, but not every machine every time"
+    assert list_kinds_after_edit(ask(period=period), f"{true}.", f"{false}.") == {Kind.FALSE}
+
+
+def test_one_vm_that_is_sometimes_off_gives_another_no_reservation(sim, ask):
+    switch_off_every_night(sim)
+    stop_db_on_four_evenings(sim)
+    assert f"{WEB} was stopped and started again." in ask("web-00").answer.text
+
+
+def test_a_vm_was_not_part_of_every_bulk_shutdown(sim, ask):
+    node, guests = sim.history.nodes["pve1"], sim.history.guests
+    for evening in range(MIDNIGHT - 6 * DAY - HOUR, MIDNIGHT, DAY):
+        sim.schedule(evening, node_actions.bulk_shutdown, node, "alice@pve")
+        sim.schedule(evening + 7 * HOUR, node_actions.bulk_start, node, "alice@pve", guests)
+    stop_db_on_four_evenings(sim)
+    case = ask()
+    assert f"started {WEB}, {DB} in 7 bulk starts on pve1." in case.answer.text
+    action = f"shut down {WEB}, {DB} in 7 bulk shutdowns on pve1"
+    true = f"{action}, but not every machine every time."
+    assert list_kinds_after_edit(case, true, f"{action}.") == {Kind.FALSE}

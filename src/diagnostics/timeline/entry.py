@@ -58,6 +58,7 @@ class Entry:
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
         may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
+        may_lack_steps: The action began before the period, or before its node's oldest task.
         is_countable: False if the timeline itself has left out repetitions of the action.
         is_sample: The log of this entry was read in place of those of a long series of failures.
         is_latest_backup: The timeline lacks older backups of the machines, but no later one.
@@ -94,6 +95,7 @@ class Entry:
     is_waiting: bool = False
     min_rank: Importance = Importance.ROUTINE
     may_have_more: bool = False
+    may_lack_steps: bool = False
     is_countable: bool = True
     is_sample: bool = False
     is_latest_backup: bool = False

@@ -164,6 +164,21 @@ def find_regular_interval(group: EntryGroup) -> float | None:
     return sum(intervals) / len(intervals)
 
 
+def find_irregular_subjects(group: EntryGroup) -> set[Hashable]:
+    """Return the machines that only some of a node's reboots or bulk actions stopped or started."""
+    irregular: set[Hashable] = set()
+    for entries in group_by(group, attrgetter("node")).values():
+        all_steps = {*_list_steps(entry) for entry in entries}
+        for entry in entries:
+            if not entry.may_lack_steps:
+                irregular.update(subject for subject, _ in all_steps - _list_steps(entry))
+    return irregular
+
+
+def _list_steps(entry: Entry) -> set[tuple[Hashable, bool]]:
+    return {(step.subject, step.type in START_TYPES) for step in entry.subtasks}
+
+
 def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
     task = entry.task

@@ -10,6 +10,7 @@ from ...text.formatting import (
     SHOW_DAYS_FROM,
     format_duration,
     format_repeat_count,
+    inflect,
     join_truncated,
     pluralize,
 )
@@ -17,7 +18,7 @@ from ...text.names import join_or_count
 from ...text.sanitize import quote
 from ...text.times import DAY, HOUR, MINUTE
 from .entry import Entry
-from .merging import EntryGroup, find_regular_interval
+from .merging import EntryGroup, find_irregular_subjects, find_regular_interval
 from .names import MachineNames
 from .scope import TimelineScope
 
@@ -119,6 +120,14 @@ def format_repetitions(group: EntryGroup) -> str:
         return f" ({count.strip()} in total)" if group[0].is_countable else ""
     interval = find_regular_interval(group)
     return f"{count}, {_format_interval(interval)}" if interval else count
+
+
+def format_exceptions(group: EntryGroup, steps: list[Entry]) -> str:
+    """Say if the machines of these steps were not part of each of a line's actions."""
+    subjects = {step.subject for step in steps}
+    if subjects.isdisjoint(find_irregular_subjects(group)):
+        return ""
+    return f", but not {inflect(subjects, 'every time', 'every machine every time')}"
 
 
 def format_count(count: int, group: EntryGroup) -> str:

@@ -18,6 +18,7 @@ from .phrases import (
     MAX_NAMES_IN_ROUTINE_EVENT,
     STILL_RUNNING_SUFFIX,
     NameFormatter,
+    format_exceptions,
     format_migration_route,
     format_nodes,
     format_repetitions,
@@ -227,7 +228,7 @@ def _describe_bulk_action(formatter: NameFormatter, group: EntryGroup, task: Tas
         return f"{actor} {'began' if first.is_running else 'ran'} {label}{state}"
     action = task.type_info.phrase.format(formatter.format_machines(subtasks)) + route
     action = f"began to {action}" if first.is_running else task.type_info.to_past_tense(action)
-    return f"{actor} {action} in {label}{state}"
+    return f"{actor} {action} in {label}{format_exceptions(group, subtasks)}{state}"
 
 
 def _describe_node_loss(formatter: NameFormatter, group: EntryGroup) -> str:
@@ -312,6 +313,7 @@ def _describe_node_event(formatter: NameFormatter, group: EntryGroup) -> str:
         if entries:
             verb = inflect(entries, "was", "were")
             text += f"; {formatter.format_machines(entries)} {verb} {participle}"
+            text += format_exceptions(group, entries)
     if group[0].boot and group[-1].is_running:
         text += "; a start or bulk start has not finished"
     return text

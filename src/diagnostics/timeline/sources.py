@@ -27,7 +27,7 @@ from ...transport.endpoints import NODE_STATUS
 from ..explanations.stops import describe_late_stop
 from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
 from .scope import TimelineScope
-from .subtasks import attach_subtask, attach_subtasks
+from .subtasks import BULK_TYPES, attach_subtask, attach_subtasks
 
 EVENT_TYPE_BY_STOP_CAUSE = {
     StopCause.NO_STOP_TASK: InferredEvent.STOP_WITHOUT_TASK,
@@ -60,6 +60,10 @@ def fetch_machine_entries(
     actions = attach_subtasks([*node_entries, *entries.values()])
     for entry in node_entries:  # a stop before the period would lack HA's start on another node
         entry.subtasks = [step for step in entry.subtasks if step.bounds[1] >= scope.start]
+    for entry in actions:
+        if entry.boot or entry.type in BULK_TYPES:
+            record_start = scope.history.find_start_of_record([entry.node])
+            entry.may_lack_steps = entry.time < max(scope.start, record_start)
     return [*actions, *stop_entries, *_fetch_restarts_without_task(scope)]
 
 

@@ -9,7 +9,15 @@ import pytest
 
 from src.cluster.tasks.task_types import TASK_TYPES
 from src.diagnostics.timeline.subtasks import BULK_TYPES
-from tests.support.events import ALICE, ROOT, START, STARTED_BY_HA_LINE, add_task_at, set_boot_time
+from tests.support.events import (
+    ALICE,
+    ROOT,
+    START,
+    STARTED_BY_HA_LINE,
+    add_task_at,
+    forget_tasks_before,
+    set_boot_time,
+)
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import replay_everyday, replay_state
@@ -61,6 +69,28 @@ def test_a_reboot_soon_after_a_crash_is_a_separate_event(call_on_healthy_cluster
         line for line in call_on_healthy_cluster(*overrides).data["attention"] if "crash" in line
     ]
     assert "at 18:00" in crash
+
+
+def add_reboot(at, vm_id, node="pve1"):
+    return (
+        add_task_at(at, "stopall", user=ROOT, seconds=10, node=node),
+        add_task_at(at + 1, "qmshutdown", vm_id, ROOT, node=node),
+        add_task_at(at + 60, "startall", user=ROOT, seconds=10, uptime=20, node=node),
+        add_task_at(at + 61, "qmstart", vm_id, ROOT, node=node),
+        set_boot_time(at + 40, node),
+    )
+
+
+def test_each_node_of_a_line_has_only_its_own_machines_every_time(fetch_timeline):
+    assert fetch_timeline(*add_reboot(0, 100), *add_reboot(5, 300, "pve2")) == [
+        "18:00 pve1, pve2 rebooted; VM 100 (web), VM 300 (db) were stopped and started again."
+    ]
+
+
+def test_a_forgotten_stop_is_no_exception_from_a_series_of_reboots(ask):
+    reboots = [*add_reboot(hours * HOUR, 100) for hours in (-2, -1, 0)]
+    text = ask(*reboots, forget_tasks_before(-2 * HOUR + 5)).text
+    assert "3 times, once an hour; VM 100 (web) was stopped and started again." in text
 
 
 def test_a_bulk_shutdown_and_start_are_not_shown_as_a_reboot_unless_the_node_booted(fetch_timeline):

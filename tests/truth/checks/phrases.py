@@ -133,6 +133,11 @@ QUALIFIER = re.compile(
     r"[Aa]t least|counting|per node|job errors|under the ID of|vzdump\.conf|"
     r"is incomplete|reach back only|could not be checked|About today"
 )
+NOT_EVERY_TIME = re.compile(r"but not (?:every machine )?every time")
+STEPS_OF_NODE = re.compile(
+    r"(?:was|were) (?P<verbs>stopped and started again|stopped|started)(?:,|$)"
+)
+STEPS_OF_BULK_ACTIONS = re.compile(r"(?P<verbs>started|shut down) .* in (?P<count>\d+) bulk")
 TOTAL = re.compile(r"in total")
 FAILED = re.compile(r"\bfailed")
 ESTIMATE = re.compile(r"\b[Aa]bout")
@@ -216,7 +221,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
-    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS),
+    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME),
     r"Also running then, and destroyed since",
     r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
