@@ -25,6 +25,9 @@ from .sections import Section
 MAX_PERIOD_EVENTS = 25  # keeps the timeline of a busy week below 6,000 characters
 PEAKS = "Peaks"
 PERIOD_ACTIVITY = "Activity in this period"
+HIDDEN_TASKS_NOTE = (
+    "Consoles, shells and Proxmox's successful daily update of the package lists are not shown."
+)
 NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
 
 
@@ -86,8 +89,8 @@ def fetch_period_timeline(
         ]
     if not vm_ids or len(notes) < len(vm_ids):
         no_events = (
-            f"No events are on record for this period{caveat}. Most configuration changes leave "
-            "no task."
+            f"No events are on record for this period{caveat}. {HIDDEN_TASKS_NOTE} Most "
+            "configuration changes leave no task."
         )
         notes.insert(0, no_events if timeline.is_complete else NO_KNOWN_EVENTS_NOTE)
     return timeline._replace(notes=notes + timeline.notes)
@@ -104,11 +107,11 @@ def _explain_reused_id(
         return ""
     subject = machine.short if machine else f"The last machine with ID {vm_id}"
     if machine and probe_created_after(history, machine, period.end):
-        state = "did not exist yet in this period"
+        state = "did not exist yet in this period."
     else:
-        state = f"has no events on record in this period{caveat}"
+        state = f"has no events on record in this period{caveat}. {HIDDEN_TASKS_NOTE}"
     return (
-        f"{subject} {state}. For the events of an earlier machine with that ID, call "
+        f"{subject} {state} For the events of an earlier machine with that ID, call "
         f"list_machines with node {' or '.join(sorted(nodes))} and the same period."
     )
 

@@ -51,6 +51,7 @@ CHECKS = (
     completeness.check_timeline_is_complete,
     completeness.check_crashes_name_all_machines,
     completeness.check_no_events,
+    completeness.check_hidden_tasks,
     completeness.check_failed_start_is_not_the_last_word,
     completeness.check_stop_is_not_the_last_word,
     completeness.check_problems_are_reported,

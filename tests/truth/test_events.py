@@ -21,6 +21,9 @@ from tests.truth.proxmox.replay import Loss
 
 MIDNIGHT, NOW = EARLIEST_NOW, EARLIEST_NOW + 12 * HOUR
 WEEK = Span(NOW - 7 * DAY, NOW)
+HIDDEN_TASKS_NOTE = (
+    "Consoles, shells and Proxmox's successful daily update of the package lists are not shown."
+)
 WEB, DB = "VM 100 (web-00)", "VM 101 (db-01)"
 
 
@@ -152,3 +155,8 @@ def test_a_vm_was_not_part_of_every_bulk_shutdown(sim, ask):
     action = f"shut down {WEB}, {DB} in 7 bulk shutdowns on pve1"
     true = f"{action}, but not every machine every time."
     assert list_kinds_after_edit(case, true, f"{action}.") == {Kind.FALSE}
+
+
+def test_a_week_with_only_an_update_of_the_package_lists_does_not_deny_it(sim, ask):
+    sim.schedule(MIDNIGHT, node_actions.update_package_index, sim.history.nodes["pve1"])
+    assert list_kinds_after_edit(ask(), HIDDEN_TASKS_NOTE, "") == {Kind.FALSE}

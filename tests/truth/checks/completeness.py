@@ -176,6 +176,15 @@ def check_no_events(case: Case) -> Iterator[Fault]:
                 yield _omit(fact, "No events")
 
 
+def check_hidden_tasks(case: Case) -> Iterator[Fault]:
+    """Check that "no events" does not deny the shells and package updates of its period."""
+    text = case.answer.text
+    if case.period and phrases.NO_EVENTS.search(text) and not phrases.HIDDEN_TASKS.search(text):
+        for task in case.history.tasks:
+            if task.type in ("vncshell", "aptupdate") and case.period.touches(task.span):
+                yield Fault(f"{task.type} is on record", "No events", task.span)
+
+
 def check_failed_start_is_not_the_last_word(case: Case) -> Iterator[Fault]:
     """Check that a machine's timeline does not end with a failed start that was made up for."""
     window = _find_window(case) or Span(0, case.history.now)

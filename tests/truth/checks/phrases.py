@@ -152,6 +152,9 @@ MISSING_LOADS = re.compile(r"Not (?:checked|counted)|Unexplained|No machine has 
 OMITTED_EVENTS = re.compile(r"Not listed")
 OMITTED_DISRUPTIONS = re.compile(r"Not listed.*(?:failed|disruptive)")
 NO_EVENTS = re.compile(r"No events(?: are on record)?|has no events on record")
+HIDDEN_TASKS = re.compile(
+    r"Consoles, shells and .* daily update of the package lists are not shown"
+)
 NOT_YET_CREATED = re.compile(rf"{GUEST.pattern} did not exist yet")
 STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
 UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
@@ -221,7 +224,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
-    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME),
+    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME, HIDDEN_TASKS),
     r"Also running then, and destroyed since",
     r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
