@@ -72,8 +72,12 @@ def _check_clause(
 
 
 def _list_actions(case: Case, verb: Verb, nodes: set[str], span: Span) -> list[Fact]:
-    facts = (fact for fact in case.history.facts if fact.verb is verb and fact.node in nodes)
-    return [fact for fact in facts if fact.span.touches(span)]
+    """A node's shutdown that a power failure cut short has left only a failed bulk shutdown."""
+    kinds = {(verb, True)}
+    if verb is Verb.NODE_SHUTDOWN:
+        kinds.add((Verb.BULK_SHUTDOWN, False))
+    facts = (fact for fact in case.history.facts if (fact.verb, fact.succeeded) in kinds)
+    return [fact for fact in facts if fact.node in nodes and fact.span.touches(span)]
 
 
 def _has_step(case: Case, action: Fact, verb: Verb, subject: Subject) -> bool:
