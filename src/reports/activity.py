@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection
 
-from ..diagnostics.explanations.task_remarks import explain_tasks, find_tasks_to_explain
+from ..diagnostics.explanations.task_remarks import explain_successful_tasks
 from ..diagnostics.timeline.build import fetch_destroyed_machine_ids, fetch_timeline
 from ..text.times import DAY
 from .period import fetch_period_timeline
@@ -17,19 +17,10 @@ def fetch_activity(selection: Selection) -> Details:
     """Fetch the timeline of the listed machines."""
     details = _fetch_history(selection, [machine.vm_id for machine in selection.shown])
     if selection.has_few_machines:
-        details.activity[:0] = _explain_successful_tasks(selection)
+        details.activity[:0] = explain_successful_tasks(
+            selection.history, selection.shown, selection.period
+        )
     return details
-
-
-def _explain_successful_tasks(selection: Selection) -> list[str]:
-    period = selection.period
-    machines_by_task = {
-        task: machine
-        for machine in selection.shown
-        for task in find_tasks_to_explain(selection.history, machine, period)
-        if not period or task.overlaps(period.start, period.end)
-    }
-    return list(explain_tasks(selection.reader, machines_by_task))
 
 
 def fetch_destroyed_machines(selection: Selection) -> Details:

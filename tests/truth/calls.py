@@ -10,6 +10,7 @@ from tests.truth.checks import (
     backups,
     completeness,
     events,
+    kills,
     machines,
     network_silence,
     peaks,
@@ -30,6 +31,7 @@ CHECKS = (
     repetitions.check_repeated_steps,
     events.check_findings,
     events.check_backups_concern_the_machine,
+    kills.check_kills,
     machines.check_nodes,
     machines.check_machine_list,
     machines.check_not_yet_created,
@@ -70,6 +72,7 @@ PERIOD_LENGTHS = (20 * MINUTE, 2 * HOUR, 8 * HOUR, DAY, 3 * DAY, 7 * DAY, 30 * D
 # Each of these facts begins together with another one.
 ACCOMPANYING_VERBS = (
     Verb.NEEDLESS_REBOOT,
+    Verb.KILL,
     Verb.CRASH,
     Verb.BOOT_AFTER_CRASH,
     Verb.STOP_BEFORE_CRASH,

@@ -18,6 +18,7 @@ SITUATIONS = {
     "backup job without its storage",
     "crash after a bulk shutdown by root",
     "reused ID",
+    "kill in a shutdown",
     "silent network cards",
     "dead guest whose start is forgotten",
     "dead guest whose stop is older than the tasks",
@@ -45,6 +46,8 @@ def find_situations(history: History) -> Iterator[str]:
         yield "silent network cards"
     for fact in facts:
         is_in_shutdown = any(shutdown.span.has(fact.span.start) for shutdown in shutdowns)
+        if fact.verb is Verb.KILL:
+            yield "kill in a shutdown"
         if fact.verb is Verb.HA_RECOVERY:
             yield "failover after a shutdown" if is_in_shutdown else "recovery after a crash"
         if fact.verb is Verb.MIGRATE and is_in_shutdown and fact.span.seconds > 10 * MINUTE:

@@ -160,3 +160,28 @@ def test_a_vm_was_not_part_of_every_bulk_shutdown(sim, ask):
 def test_a_week_with_only_an_update_of_the_package_lists_does_not_deny_it(sim, ask):
     sim.schedule(MIDNIGHT, node_actions.update_package_index, sim.history.nodes["pve1"])
     assert list_kinds_after_edit(ask(), HIDDEN_TASKS_NOTE, "") == {Kind.FALSE}
+
+
+@pytest.mark.parametrize("name", [None, "db-01"])
+def test_a_vm_that_its_node_kills_every_night_has_seven_kills(sim, ask, name):
+    sim.history.guests[1].ignores_shutdowns = True
+    switch_off_every_night(sim)
+    case = ask(name)
+    true = "7 shutdowns, the last on Sat at 23:03"
+    assert f"{DB} was killed during {true}" in case.answer.text
+    assert Kind.OMISSION in list_kinds_after_edit(case, true, true.replace("7", "6"))
+    for false in (
+        "8 shutdowns, the last on Sat at 23:03",
+        "6 shutdowns, the last on Fri at 23:03",
+        "7 shutdowns, the last on Sat at 23:30",
+    ):
+        assert Kind.FALSE in list_kinds_after_edit(case, true, false)
+    assert Kind.FALSE in list_kinds_after_edit(case, f"{DB} was kill", f"{WEB}, {DB} were kill")
+
+
+@pytest.mark.parametrize("name", [None, "db-01"])
+def test_an_answer_without_a_period_has_last_nights_kill(sim, ask, name):
+    sim.history.guests[1].ignores_shutdowns = True
+    switch_off_every_night(sim)
+    true = f"{DB} was killed during its shutdown on Sat at 23:03"
+    assert Kind.FALSE in list_kinds_after_edit(ask(name, None), true, true.replace(DB, WEB))

@@ -203,6 +203,15 @@ def may_be_former_machine(history: TaskHistory, machine: Machine, node: str, tim
     return node != machine.node and time < history.find_start_of_record([machine.node])
 
 
+def list_own_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return a machine's tasks, without those that may be of an earlier machine with its ID."""
+    return [
+        task
+        for task in get_lifetime(history, machine).current_tasks
+        if not may_be_former_machine(history, machine, task.node, task.end_time)
+    ]
+
+
 def may_be_by_ha(task: Task, machine: Machine) -> bool:
     """Whether HA may have run a task. Only the log tells HA's tasks from those of root."""
     return machine.managed and task.is_by_root and task.type in HA_REQUEST_BY_TYPE

@@ -10,7 +10,7 @@ from ...cluster.tasks.task_types import Operation
 from ...text.formatting import format_duration
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.reader import ClusterReader
-from .task_remarks import fetch_kill_line
+from .kills import fetch_kill_line
 
 NO_STOP_TASK = "no stop task was found"
 # A node that waits for quorum has no stopall task, even if it is shut down cleanly.

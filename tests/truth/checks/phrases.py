@@ -53,6 +53,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"asked to shut down.* found (?:it|them) stopped": {Verb.NEEDLESS_SHUTDOWN},
     r"asked to reboot.* found (?:it|them) stopped": {Verb.NEEDLESS_REBOOT},
     r"asked to reboot": {Verb.REBOOT, Verb.NEEDLESS_REBOOT},
+    r"killed during a (?:bulk )?shutdown": {Verb.KILL},
     r"HA recovered": {Verb.HA_RECOVERY},
     r"HA restarted.*": {Verb.HA_RESTART},
     r"restarted without.*": {Verb.REBOOT_INSIDE},
@@ -159,6 +160,11 @@ NOT_YET_CREATED = re.compile(rf"{GUEST.pattern} did not exist yet")
 STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
 UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
 NO_START = re.compile(r"no start is on record")
+KILLS = re.compile(
+    r"(?:was|were) killed during (?:its shutdown|(?P<minimum>at least )?(?P<count>\d+) shutdowns"
+    r"(?: in total)?, the last(?: known one)?) (?:on \S+ )?at \d\d:\d\d"
+)
+UNCHECKED_KILLS = re.compile(r"whether some shutdowns killed their VMs")
 
 BACKUP = re.compile(r"[Bb]ackup")
 UNREAD_BACKUPS = re.compile(r"Not every successful")
@@ -224,7 +230,7 @@ READ_ELSEWHERE = (
     *(LAST_GOOD_BACKUP, KNOWN_OLDER_BACKUP, MISSED_BACKUP, NO_START, MACHINE_COUNT, RUNNING_SHARE),
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
-    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME, HIDDEN_TASKS),
+    *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME, HIDDEN_TASKS, KILLS),
     r"Also running then, and destroyed since",
     r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
@@ -242,6 +248,8 @@ NO_CLAIM = (
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not show who.*|the checks that ran|.*: no response in time$|did not respond|timed out",
     r".*: not requested, because this call had used up its time$",
+    UNCHECKED_KILLS,
+    r"only \d+ logs were read, which leaves out \d+ shutdowns?",
     r"^Privileged: ",
     r"^Guests' memory: .*|^HA manages \d+ of these running guests.*|^\d+ running containers? use.*",
     r"^Storage .* the disks of all its guests are configured with .*",

@@ -16,6 +16,7 @@ from tests.truth.cluster.simulation import Simulation
 
 NAMES = ("web", "db", "mail", "wiki", "git", "dns", "shop", "blog", "cache", "proxy", "erp")
 START_ERROR = "bridge 'vmbr9' does not exist"
+KILL_LINE = "VM still running - terminating now with SIGTERM"
 MIGRATION_ERROR = "Problem found while scanning volumes - can't migrate VM - check log"
 LONG_START_ERROR = (
     "unable to activate storage 'usb' - directory is expected to be a mount point but is not "
@@ -129,6 +130,16 @@ def ignore_shutdown(sim: Simulation, guest: Guest, user: str) -> None:
     with sim.guest_task(guest, "shutdown", user, "VM quit/powerdown failed - got timeout") as task:
         sim.wait(60, 63)
     sim.record(Verb.SHUTDOWN, guest, task.span.start, user, succeeded=False)
+
+
+def kill_after_timeout(sim: Simulation, guest: Guest, user: str) -> None:
+    """Run the shutdown of a bulk action, which ends with OK although it kills the VM."""
+    with sim.guest_task(guest, "shutdown", user) as task:
+        sim.wait(181, 183)
+        task.log.append(KILL_LINE)
+        sim.end_run(guest)
+    sim.record(Verb.SHUTDOWN, guest, task.span.start, user)
+    sim.record(Verb.KILL, guest, sim.time, user)
 
 
 def begin_interrupted_shutdown(sim: Simulation, guest: Guest, user: str) -> None:

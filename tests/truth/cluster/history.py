@@ -89,6 +89,7 @@ class Guest:
     memory: int  # used while the guest runs; differs between all guests
     onboot: bool
     ha_state: str | None = None
+    ignores_shutdowns: bool = False  # of its node, or in bulk
     frozen_since: int = FOREVER  # QEMU's state is io-error from then on
     runs: list[Run] = field(default_factory=list)
     # The backup of a stopped VM starts QEMU, but not the guest.
@@ -172,6 +173,7 @@ class Verb(Enum):
     START = auto()
     SHUTDOWN = auto()
     NEEDLESS_SHUTDOWN = auto()  # of a VM that was stopped already
+    KILL = auto()  # at the end of a shutdown that the VM has ignored
     FORCE_STOP = auto()
     REBOOT = auto()
     NEEDLESS_REBOOT = auto()

@@ -405,6 +405,13 @@ def _cut_power_of_backup(sim: Simulation) -> None:
         _cut_power(sim, sim.history.nodes[sim.random.choice(sorted(sim.backup_queues))])
 
 
+def kill_in_shutdown(sim: Simulation) -> None:
+    """Let a VM ignore this and all later shutdowns of its node."""
+    for guest in _pick_guests(sim, lambda g: _should_run_without_ha(g) and g.kind == "qemu"):
+        guest.ignores_shutdowns = True
+        _shut_down(sim, sim.history.nodes[guest.node])
+
+
 class Incident(NamedTuple):
     """A kind of incident that has its own random numbers.
 
@@ -424,6 +431,7 @@ INCIDENTS = (
     Incident("cut-off node", cut_off_node, 2_000_000),
     Incident("power failure during a shutdown", lose_power_during_shutdown, 2_000_000),
     Incident("power failure during a backup", lose_power_during_backup, 2_000_000),
+    Incident("kill in a node's shutdown", kill_in_shutdown, 3_000_000),
 )
 # Every seed has these. They share their random numbers, so a change here changes every history.
 WEIGHT_BY_BASIC_INCIDENT: dict[Callable[[Simulation], None], float] = {

@@ -1,7 +1,19 @@
 """What happens to a node, and to all of its guests at once."""
 
 from tests.truth.cluster import backups, guest_actions
-from tests.truth.cluster.history import FOREVER, HA, MINUTE, ROOT, Fact, Guest, Node, Span, Verb
+from tests.truth.cluster.history import (
+    FOREVER,
+    HA,
+    HOUR,
+    MINUTE,
+    ROOT,
+    Fact,
+    Guest,
+    Node,
+    Span,
+    Verb,
+    list_daily_times,
+)
 from tests.truth.cluster.simulation import Simulation
 
 FENCING_SECONDS = 130  # until HA starts the guests of a lost node elsewhere
@@ -191,13 +203,22 @@ def bulk_shutdown(sim: Simulation, node: Node, user: str, slow_guest: Guest | No
             task.log.append(f"Stopping {guest.noun} {guest.vm_id} (timeout = 180 seconds)")
             if guest is slow_guest:
                 break
-            guest_actions.stop(sim, guest, user)
+            if guest.ignores_shutdowns and not _is_job_near(sim):
+                guest_actions.kill_after_timeout(sim, guest, user)
+            else:
+                guest_actions.stop(sim, guest, user)
     fact = Fact(Verb.BULK_SHUTDOWN, task.span, node.name, user=user)
     sim.history.facts.append(fact)
     if slow_guest:  # the bulk shutdown ran, and it also failed
         sim.history.facts.append(fact._replace(succeeded=False))
     else:
         sim.end_task(task)
+
+
+def _is_job_near(sim: Simulation) -> bool:
+    """Nothing else happens during an action, so the wait for a kill would delay the backup job."""
+    job = sim.history.job
+    return bool(job and list_daily_times(job.hour * HOUR, sim.time - MINUTE, sim.time + 4 * MINUTE))
 
 
 def update_package_index(sim: Simulation, node: Node) -> None:
