@@ -23,6 +23,7 @@ from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .address_conflicts import fetch_address_conflicts
+from .boot_orders import fetch_boot_order_note
 from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .frozen_vms import fetch_frozen_vms
@@ -105,6 +106,9 @@ def fetch_details(selection: Selection) -> Details:
         details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:
         details.merge(worker.result())
+    if selection.is_detailed:
+        with_addresses = selection.with_details(details)
+        details.merge(run_fetcher(fetch_boot_order_note, with_addresses))
     # The searches come after the rules, whose requests they could otherwise crowd out.
     if not selection.has_many_machines:
         details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))

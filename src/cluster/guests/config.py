@@ -10,6 +10,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_bool, parse_int, parse_list, parse_number
+from .boot_order import lacks_disk_in_boot_order
 from .machines import CREATION_LOCKS
 from .networks import Interface, parse_interfaces, parse_mac
 from .properties import MAX_VALUE_CHARS, parse_properties
@@ -37,6 +38,7 @@ class GuestConfig(NamedTuple):
     devices: list[Device]  # except the shared ones, which do not tie the guest to its node
     passed_through_disks: list[Device]  # including the shared ones
     starts_at_boot: bool  # `onboot`, which has no effect on machines that HA manages
+    lacks_disk_in_boot_order: bool  # of a VM that has a disk
     interfaces: list[Interface]
     name_servers: list[str]
     has_snapshots: bool
@@ -163,6 +165,7 @@ def parse_config(config: Row) -> GuestConfig:
         devices=[device for device in devices if not device.is_shared],
         passed_through_disks=[device for device in devices if device.kind is DeviceKind.DISK],
         starts_at_boot=parse_bool(config.get("onboot")),
+        lacks_disk_in_boot_order=lacks_disk_in_boot_order(config, resources),
         interfaces=parse_interfaces(config),
         name_servers=parse_list(sanitize(config.get("nameserver") or "")),
         has_snapshots="parent" in config,

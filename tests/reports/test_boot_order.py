@@ -1,0 +1,120 @@
+"""Test the note on VMs whose boot order has no disk."""
+
+import pytest
+
+from tests.support.faults import silence_guest_agent
+from tests.support.overrides import ETHERNET, set_guest_agent_data, set_machine, set_response
+from tests.support.periods import list_section
+from tests.support.replay import record_requests
+
+NOTE = (
+    "No disk or inserted CD is in the boot order of VM 100 (web). Unless it is meant to boot from "
+    "the network, check Options > Boot Order."
+)
+DISK = "local-lvm:vm-100-disk-0,size=32G"
+PASSED_THROUGH_DISK = "/dev/disk/by-id/ata-ST4000VN008,size=3726G"
+# As after a disk was imported into a VM that had been created without one.
+IMPORTED = {
+    "boot": "order=ide2;net0",
+    "scsi0": DISK,
+    "ide2": "none,media=cdrom",
+    "net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0",
+}
+
+
+def set_config(path="/nodes/pve1/qemu/100/config?current=1", **changes):
+    """An option that is None is removed."""
+    config = {option: value for option, value in (IMPORTED | changes).items() if value is not None}
+    return set_response(path, config)
+
+
+@pytest.fixture
+def look_up(ask):
+    def look_up(*overrides, **arguments):
+        arguments = arguments or {"name": "100"}
+        return ask(silence_guest_agent(100), *overrides, tool="list_machines", **arguments)
+
+    return look_up
+
+
+@pytest.mark.parametrize("arguments", [{"name": "100"}, {"details": True}], ids=str)
+def test_a_list_with_details_has_the_note(look_up, arguments):
+    answer = look_up(set_config(), **arguments)
+    assert NOTE in list_section(answer, "Notes")
+    assert NOTE in answer.data["notes"]
+
+
+WITHOUT_BOOT_DISK = {
+    "only the network": {"boot": "order=net0"},
+    "a cloud-init drive": {"ide2": "local-lvm:vm-100-cloudinit,media=cdrom"},
+    "an ISO outside the order": {"ide0": "local:iso/debian.iso,media=cdrom"},
+    "a disk that is gone": {"boot": "order=scsi1;net0", "scsi0": None, "scsi10": DISK},
+    "a passed-through disk": {"scsi0": PASSED_THROUGH_DISK},
+    "a PCI device outside the order": {"hostpci0": "0000:01:00.0"},
+}
+
+
+@pytest.mark.parametrize("state", WITHOUT_BOOT_DISK)
+def test_other_devices_do_not_stand_in_for_a_disk(look_up, state):
+    assert NOTE in look_up(set_config(**WITHOUT_BOOT_DISK[state])).text
+
+
+def test_a_stopped_vm_gets_the_note(look_up):
+    stopped = set_machine("qemu/100", status="stopped")
+    assert NOTE in look_up(stopped, set_config("/nodes/pve1/qemu/100/config")).text
+
+
+QUIET_OPTIONS = {
+    "a disk": {"boot": "order=ide2;net0;scsi0"},
+    "a passed-through disk": {"boot": "order=scsi1", "scsi1": PASSED_THROUGH_DISK},
+    "an ISO": {"ide2": "local:iso/debian.iso,media=cdrom"},
+    "the node's CD drive": {"ide2": "cdrom,media=cdrom"},
+    "no disk": {"scsi0": None},
+    "only an ISO outside the order": {"scsi0": "local:iso/debian.iso,media=cdrom"},
+    "only the firmware's disks": {"scsi0": None, "efidisk0": DISK, "tpmstate0": DISK},
+    "only an unused disk": {"scsi0": None, "unused0": "local-lvm:vm-100-disk-0"},
+    "args": {"args": "-kernel /var/lib/vz/vmlinuz"},
+    "a legacy order": {"boot": "dn"},
+    "a legacy order with its key": {"boot": "legacy=dn"},
+    "a legacy order beside a new one": {"boot": "cdn,order=net0", "bootdisk": "scsi0"},
+    "no order": {"boot": None},
+    "an empty order": {"boot": " "},
+    "a USB device": {"boot": "order=usb0;net0", "usb0": "host=0781:5583"},
+    "a PCI device": {"boot": "order=hostpci0", "hostpci0": "0000:01:00.0"},
+    "an unfinished creation": {"lock": "create"},
+}
+
+
+@pytest.mark.parametrize("state", QUIET_OPTIONS)
+def test_a_vm_that_may_boot_as_intended_gets_no_note(look_up, state):
+    assert "boot order" not in look_up(set_config(**QUIET_OPTIONS[state])).text
+
+
+def test_a_template_gets_no_note(look_up):
+    template = set_machine("qemu/100", status="stopped", template=1)
+    assert "boot order" not in look_up(template, set_config("/nodes/pve1/qemu/100/config")).text
+
+
+def test_a_vm_that_reports_an_address_gets_no_note(look_up):
+    assert "boot order" not in look_up(set_config(), set_guest_agent_data(100, [ETHERNET])).text
+
+
+def test_a_list_without_details_has_no_note(look_up):
+    assert "boot order" not in look_up(set_config(), details=False).text
+
+
+def test_several_vms_share_the_note(look_up):
+    other = set_config("/nodes/pve1/qemu/102/config")
+    assert (
+        "boot order of VM 100 (web), VM 102 (broken). Unless they are meant to boot"
+        in look_up(set_config(), other, details=True).text
+    )
+
+
+def test_the_note_costs_no_request(look_up, monkeypatch):
+    urls = record_requests(monkeypatch)
+    look_up(set_config(boot="order=scsi0"), details=True)
+    usual = sorted(urls)
+    urls.clear()
+    assert NOTE in look_up(set_config(), details=True).text
+    assert sorted(urls) == usual
