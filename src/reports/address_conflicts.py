@@ -1,23 +1,27 @@
 """Report the listed machines whose IP or MAC address is also configured on a running guest.
 
 Proxmox allows that, and restored or cloned guests often have the original's addresses. Only the
-configurations are compared, and no guest agent is asked, so no result rules a conflict out.
+configured addresses are compared, so no result rules a conflict out.
 
 Known limits:
 
 - Only addresses on the same bridge name and VLAN tag are compared. That omits DHCP leases,
   addresses set inside a guest, paused or frozen guests, the nodes, and other devices.
-- A running machine is compared only with the listed ones. The stopped machines are also compared
-  with up to 30 other running guests, beginning with those of a similar name and size.
+- A running machine is compared only with the listed ones. In a list of more than three, only IP
+  addresses count, and only if guests on one node also report them.
+- The stopped machines are also compared with up to 30 other running guests, beginning with those of
+  a similar name and size.
 - If that leaves guests out, or their configurations cannot be read, the answer has a gap only for
   a machine with a static IP address.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
 from itertools import chain, combinations, takewhile
 from typing import NamedTuple
 
+from ..cluster.guests.agent import fetch_addresses
 from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ..cluster.guests.config_search import (
     GuestConfigs,
@@ -30,6 +34,7 @@ from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
 from ..text.formatting import group_by, inflect, join_truncated
 from ..text.names import join_machine_labels, join_machine_names
+from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
 
@@ -50,11 +55,17 @@ class StartConflict(NamedTuple):
 
 
 def fetch_address_conflicts(selection: Selection) -> Details:
-    """Warn before the start of a listed machine. A few running ones are compared too."""
-    findings: list[Finding] = []
+    """Compare the running machines of a list with details. A short list also warns of starts."""
+    reader = selection.reader
+    running = fetch_machines_with_configs(
+        reader, [machine for machine in selection.live if machine.status == "running"]
+    )
     if selection.has_few_machines:
-        running = [machine for machine in selection.live if machine.status == "running"]
-        findings += _check_running_machines(fetch_machines_with_configs(selection.reader, running))
+        findings = list(_check_running_machines(running))
+    else:
+        findings = list(_check_reported_addresses(reader, running))
+    if selection.has_many_machines:
+        return Details(findings=findings)
     for conflict in fetch_start_conflicts(selection):
         if conflict.machine.vm_id in selection.shown_ids:
             findings.append(Finding(Severity.NOTICE, _describe_start_conflict(conflict)))
@@ -83,6 +94,37 @@ def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
                 "Check the network settings of both."
             )
             yield Finding(Severity.WARNING, text)
+
+
+def _check_reported_addresses(reader: ClusterReader, running: GuestConfigs) -> Iterator[Finding]:
+    """Warn of each IP address that several guests have in their configurations, and also report.
+
+    Either alone is common: a clone keeps unused cloud-init settings, and keepalived or CARP share
+    an address on purpose. Bridges of one name on different nodes can be separate networks.
+    """
+    guests_by_address: dict[tuple[str, str, str], list[Machine]] = defaultdict(list)
+    for machine, config in running:
+        for network, address in _list_ip_addresses(config):
+            guests_by_address[machine.node, network, address].append(machine)
+    for (node, network, address), guests in guests_by_address.items():
+        if len(guests) < 2:
+            continue
+        responses = fetch_addresses(reader, guests)  # the details have requested these already
+        reported = {vm_id: ips for vm_id, ips in responses.items() if isinstance(ips, tuple)}
+        holders = [guest for guest in guests if address in reported.get(guest.vm_id, ())]
+        if len(holders) > 1:
+            text = (
+                f"{join_machine_names(holders)} are running on {node}, and each is configured with "
+                f"IP address {address} on {network} and reports it. This can be an address "
+                "conflict. Check their network settings."
+            )
+            yield Finding(Severity.WARNING, text)
+
+
+def _list_ip_addresses(config: GuestConfig) -> list[tuple[str, str]]:
+    """Return the distinct pairs of a connected interface's network and a static IP address."""
+    connected = (interface for interface in config.interfaces if interface.is_connected)
+    return sorted({(i.network, address) for i in connected for address in i.ip_addresses})
 
 
 def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:

@@ -107,10 +107,8 @@ def fetch_details(selection: Selection) -> Details:
     for worker in workers:
         details.merge(worker.result())
     if selection.is_detailed:
-        with_addresses = selection.with_details(details)
-        details.merge(run_fetcher(fetch_boot_order_note, with_addresses))
-    # The searches come after the rules, whose requests they could otherwise crowd out.
-    if not selection.has_many_machines:
+        details.merge(run_fetcher(fetch_boot_order_note, selection.with_details(details)))
+        # The searches come after the rules, whose requests they could otherwise crowd out.
         details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
     if selection.has_reboot_advice:
         outcomes = _run_advice_fetcher(fetch_reboot_outcome_details, selection)

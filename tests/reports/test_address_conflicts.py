@@ -3,8 +3,15 @@
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.faults import delay_response
-from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.faults import delay_response, silence_guest_agent
+from tests.support.overrides import (
+    build_interface,
+    set_guest_agent_data,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording
 
@@ -292,3 +299,83 @@ def test_a_search_for_a_mac_address_does_not_depend_on_other_guests(ask, list_re
 def test_a_slow_storage_list_does_not_hide_a_conflict(look_up):
     slow = delay_response("/nodes/pve1/storage", 20)
     assert list_conflicts(look_up(*set_original(DHCP), *set_copy(DHCP), slow))
+
+
+def report(vm_id, *addresses, node="pve1"):
+    interfaces = [build_interface("eth0", *addresses)]
+    return set_response(f"/nodes/{node}/lxc/{vm_id}/interfaces", interfaces)
+
+
+def set_running_pair(original=STATIC, copy=STATIC):
+    """Let both containers report the address, whatever their configurations have."""
+    reports = report(200, "10.0.0.53"), report(204, "10.0.0.53")
+    return *set_original(original), *set_copy(copy, status="running"), *reports
+
+
+DUPLICATE = (
+    "WARNING: {} are running on pve1, and each is configured with IP address 10.0.0.53 on {} and "
+    "reports it. This can be an address conflict. Check their network settings."
+)
+PAIR = "CT 200 (dns), CT 204 (dns2)"
+FIVE_TAGGED = [
+    set_machine(name, tags="lab")
+    for name in ("qemu/100", "qemu/300", "qemu/400", "lxc/200", "lxc/204")
+]
+CLOUD_INIT_VM = set_vm(100, "web", "running", ipconfig0="ip=10.0.0.53/24")
+
+
+@pytest.mark.parametrize("arguments", [{"details": True}, {"tag": "lab"}], ids=str)
+def test_a_longer_list_warns_of_an_address_that_two_guests_have_and_report(ask, arguments):
+    answer = ask(*set_running_pair(), *FIVE_TAGGED, tool="list_machines", **arguments)
+    assert list_conflicts(answer) == [DUPLICATE.format(PAIR, "vmbr0")]
+    assert DUPLICATE.format(PAIR, "vmbr0") in answer.data["notes"]
+
+
+def test_three_guests_with_one_address_get_one_warning(ask):
+    others = (f"10.0.1.{number}" for number in range(12))  # more than a row shows
+    agent = set_guest_agent_data(100, [build_interface("ens18", *others, "10.0.0.53")])
+    answer = ask(*set_running_pair(), *CLOUD_INIT_VM, agent, tool="list_machines", details=True)
+    assert list_conflicts(answer) == [DUPLICATE.format(f"VM 100 (web), {PAIR}", "vmbr0")]
+
+
+def test_the_warning_names_the_vlan(ask):
+    state = set_running_pair(f"{STATIC},tag=20", f"{STATIC},tag=20")
+    answer = ask(*state, tool="list_machines", details=True)
+    assert list_conflicts(answer) == [DUPLICATE.format(PAIR, "vmbr0 VLAN 20")]
+
+
+ORIGINAL = *set_original(STATIC), report(200, "10.0.0.53")
+NO_DUPLICATE = {
+    "keepalived": set_running_pair(STATIC.replace(".53", ".51"), STATIC.replace(".53", ".52")),
+    "configured on only one": set_running_pair(copy=DHCP),
+    "reported by only one": (*set_running_pair(), report(204, "10.0.0.54")),
+    "a silent agent": (*ORIGINAL, *CLOUD_INIT_VM, silence_guest_agent(100)),
+    "another VLAN": set_running_pair(copy=f"{STATIC},tag=20"),
+    "another bridge": set_running_pair(copy=STATIC.replace("vmbr0", "vmbr1")),
+    "another node": (
+        *ORIGINAL,
+        set_machine("lxc/402", status="running"),
+        set_response("/nodes/pve3/lxc/402/config?current=1", {"net0": STATIC}),
+        report(402, "10.0.0.53", node="pve3"),
+    ),
+    "a disconnected copy": set_running_pair(copy=f"{STATIC},link_down=1"),
+    "a stopped copy": (*ORIGINAL, *set_copy(STATIC)),
+    "its own two interfaces": (*set_original(STATIC, STATIC), report(200, "10.0.0.53")),
+    "only a MAC address": set_running_pair(DHCP, DHCP),
+}
+
+
+@pytest.mark.parametrize("state", NO_DUPLICATE)
+def test_a_longer_list_is_quiet_about_other_shared_addresses(ask, state):
+    assert "conflict" not in ask(*NO_DUPLICATE[state], tool="list_machines", details=True).text
+
+
+def test_a_short_list_keeps_its_one_warning(look_up):
+    (warning,) = list_conflicts(look_up(*set_running_pair(), name="dns"))
+    assert "are both running" in warning
+
+
+@pytest.mark.parametrize("details", [True, False])
+def test_a_duplicate_address_costs_no_request(list_requests, details):
+    usual = list_requests(*set_running_pair(copy=DHCP), details=details)
+    assert sorted(list_requests(*set_running_pair(), details=details)) == sorted(usual)
