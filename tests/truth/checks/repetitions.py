@@ -1,6 +1,7 @@
 """Check whether the machines of a repeated reboot or bulk action were part of it every time."""
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from tests.support.replay import Row
 from tests.truth.checks import phrases
@@ -8,8 +9,9 @@ from tests.truth.checks.case import Case, Fault, find_event_span
 from tests.truth.checks.claims import NODE_EVENTS, Subject, parse_subjects
 from tests.truth.checks.events import parse_event
 from tests.truth.checks.wording import split_clauses
-from tests.truth.cluster.history import HOUR, Fact, Span, Verb
+from tests.truth.cluster.history import HOUR, MINUTE, Fact, Span, Verb
 
+MAX_SHUTDOWN_SECONDS = 15 * MINUTE  # it can wait three minutes for each VM
 # By the word in a clause: the action, and what it does to a guest.
 ACTION_AND_STEP = {
     "started": (Verb.BOOT, Verb.START),
@@ -72,12 +74,20 @@ def _check_clause(
 
 
 def _list_actions(case: Case, verb: Verb, nodes: set[str], span: Span) -> list[Fact]:
-    """A node's shutdown that a power failure cut short has left only a failed bulk shutdown."""
-    kinds = {(verb, True)}
+    facts = [fact for fact in case.history.facts if fact.verb is verb and fact.node in nodes]
     if verb is Verb.NODE_SHUTDOWN:
-        kinds.add((Verb.BULK_SHUTDOWN, False))
-    facts = (fact for fact in case.history.facts if (fact.verb, fact.succeeded) in kinds)
-    return [fact for fact in facts if fact.node in nodes and fact.span.touches(span)]
+        facts += [*_list_interrupted_shutdowns(case, node) for node in nodes]
+    return [fact for fact in facts if fact.span.touches(span)]
+
+
+def _list_interrupted_shutdowns(case: Case, node: str) -> Iterator[Fact]:
+    """Yield each bulk shutdown that a power failure followed, until the end of that outage."""
+    verbs = (Verb.BULK_SHUTDOWN, Verb.BULK_START, Verb.POWER_LOSS)
+    facts = (fact for fact in case.history.facts if fact.verb in verbs and fact.node == node)
+    for first, second in pairwise(facts):
+        is_soon = second.span.start - first.span.start < MAX_SHUTDOWN_SECONDS
+        if (first.verb, second.verb) == (Verb.BULK_SHUTDOWN, Verb.POWER_LOSS) and is_soon:
+            yield first._replace(span=Span(first.span.start, second.span.end))
 
 
 def _has_step(case: Case, action: Fact, verb: Verb, subject: Subject) -> bool:
