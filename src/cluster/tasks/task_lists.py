@@ -168,7 +168,9 @@ class TaskHistory:
                 tasks += self._merge(node, indexed, recent)
         return _sort_by_start(tasks)
 
-    def list_node_tasks(self, node: str, start: float = 0, end: float = math.inf) -> list[Task]:
+    def list_node_tasks(
+        self, node: str, start: float = 0, end: float = math.inf, types: Collection[str] = ()
+    ) -> list[Task]:
         """Return the tasks of a node and its machines that ran after `start` and before `end`."""
         indexed, recent = (
             [
@@ -176,6 +178,7 @@ class TaskHistory:
                 for tasks in by_vm_id.values()
                 for task in tasks
                 if (task.end_time or math.inf) >= start and task.start_time < end
+                if not types or task.type in types
             ]
             for by_vm_id in (self.indexes.get(node, NO_INDEX).tasks, self._recent.get(node, {}))
         )
@@ -191,10 +194,7 @@ class TaskHistory:
     def list_tasks_active_since(self, time: float, types: Collection[str] = ()) -> list[Task]:
         """Return the tasks that ended after `time` or are running, optionally only some types."""
         return _sort_by_start(
-            task
-            for node in self._nodes
-            for task in self.list_node_tasks(node, time)
-            if not types or task.type in types
+            task for node in self._nodes for task in self.list_node_tasks(node, time, types=types)
         )
 
     def _merge(self, node: str, indexed: Iterable[Task], recent: Iterable[Task]) -> list[Task]:
