@@ -21,6 +21,7 @@ from tests.truth.checks import (
 )
 from tests.truth.checks.case import Case, Fault
 from tests.truth.cluster.history import DAY, HOUR, MINUTE, Guest, History, Span, Verb
+from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
 from tests.truth.proxmox.replay import HistoryReplay, Loss
 
@@ -145,6 +146,20 @@ def make_call(api: Api, call: Call, patch: Patch) -> Case:
     calls.get_or_create_client.cache_clear()
     answer = call_tool(call.tool, **call.arguments)
     return Case(api, answer, call.period, call.guest, replay.lost)
+
+
+def finish_and_call(
+    sim: Simulation, patch: Patch, name: str | None, period: Span | None, loss: Loss
+) -> Case:
+    """Run a history to its end, and ask for the overview or, with `name`, for a list."""
+    sim.run_until(sim.history.now)
+    sim.history.facts.sort(key=lambda fact: fact.span.start)
+    guest = next((guest for guest in sim.history.guests if guest.name == name), None)
+    arguments = {"name": name} if name else {}
+    if period:
+        arguments |= {"since": str(period.start), "until": str(period.end)}
+    tool = "list_machines" if name else "list_infrastructure"
+    return make_call(Api(sim.history), Call(tool, period, guest, loss, arguments), patch)
 
 
 def find_faults(case: Case) -> list[Fault]:

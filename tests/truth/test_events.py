@@ -10,13 +10,12 @@ from random import Random
 import pytest
 
 from tests.support.mcp_client import Answer
-from tests.truth.calls import Call, find_faults, make_call
+from tests.truth.calls import find_faults, finish_and_call
 from tests.truth.checks.case import Kind
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
 from tests.truth.cluster.history import DAY, HOUR, BackupJob, History, Node, Span
 from tests.truth.cluster.simulation import Simulation
-from tests.truth.proxmox.api import Api
 from tests.truth.proxmox.replay import Loss
 
 MIDNIGHT, NOW = EARLIEST_NOW, EARLIEST_NOW + 12 * HOUR
@@ -46,16 +45,7 @@ def ask(sim, monkeypatch):
     """Provide a function that checks the overview, or with `name` a list, and returns its case."""
 
     def ask(name=None, period=WEEK):
-        sim.run_until(NOW)
-        sim.history.facts.sort(key=lambda fact: fact.span.start)
-        guest = next((guest for guest in sim.history.guests if guest.name == name), None)
-        arguments = {"name": name} if name else {}
-        if period:
-            arguments |= {"since": str(period.start), "until": str(period.end)}
-        tool = "list_machines" if name else "list_infrastructure"
-        case = make_call(
-            Api(sim.history), Call(tool, period, guest, Loss(), arguments), monkeypatch
-        )
+        case = finish_and_call(sim, monkeypatch, name, period, Loss())
         assert find_faults(case) == []
         return case
 

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from tests.support.replay import record_requests
-from tests.truth.calls import Call, find_faults, make_call
+from tests.truth.calls import find_faults, finish_and_call
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
 from tests.truth.cluster.history import (
@@ -23,7 +23,6 @@ from tests.truth.cluster.history import (
     Span,
 )
 from tests.truth.cluster.simulation import Simulation
-from tests.truth.proxmox.api import Api
 from tests.truth.proxmox.replay import Loss
 
 
@@ -77,15 +76,7 @@ def ask(monkeypatch):
     """Provide a function that returns the overview, or with `name` a machine's details."""
 
     def ask(sim, name=None, period=None, loss=NO_LOSS):
-        sim.run_until(sim.history.now)
-        sim.history.facts.sort(key=lambda fact: fact.span.start)
-        guest = next((guest for guest in sim.history.guests if guest.name == name), None)
-        arguments = {"name": name} if name else {}
-        if period:
-            arguments |= {"since": str(period.start), "until": str(period.end)}
-        tool = "list_machines" if name else "list_infrastructure"
-        call = Call(tool, period, guest, loss, arguments)
-        case = make_call(Api(sim.history), call, monkeypatch)
+        case = finish_and_call(sim, monkeypatch, name, period, loss)
         assert find_faults(case) == []
         return case.answer
 
