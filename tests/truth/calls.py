@@ -17,6 +17,7 @@ from tests.truth.checks import (
     repetitions,
     silence,
     usage,
+    usage_table,
     wording,
 )
 from tests.truth.checks.case import Case, Fault
@@ -49,6 +50,7 @@ CHECKS = (
     usage.check_stated_shares,
     usage.check_ranked_figures,
     usage.check_ranking,
+    usage_table.check_usage_tables,
     network_silence.check_network_silences,
     peaks.check_peaks,
     completeness.check_timeline_is_complete,
