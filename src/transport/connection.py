@@ -131,7 +131,10 @@ class Connection(HTTPAdapter):
 
     @override
     def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
-        return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
+        try:
+            return super().proxy_manager_for(proxy, **options, ssl_context=self._tls_context)
+        except UnicodeEncodeError:  # a header allows only Latin-1 for the user and the password
+            raise requests.exceptions.InvalidProxyURL from None
 
     @override
     def cert_verify(self, *_: Any) -> None:

@@ -115,6 +115,14 @@ def test_a_post_to_a_proxy_that_is_down_was_not_sent(configured, monkeypatch, re
     assert not caught.value.lost
 
 
+def test_a_proxy_password_that_cannot_be_sent_is_blamed_on_the_proxy(
+    configured, monkeypatch, refusing_url
+):
+    monkeypatch.setenv("HTTPS_PROXY", refusing_url.replace("//", "//user:has\u0142o@"))
+    with pytest.raises(ProxmoxError, match="the proxy is unreachable or misconfigured"):
+        ProxmoxClient().get_version()
+
+
 def test_a_get_is_repeated_if_a_tunnel_has_closed(configured, cluster, proxy):
     async def drop_once(request):
         cluster.raw.clear()
