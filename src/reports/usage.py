@@ -11,7 +11,11 @@ from ..diagnostics.usage.figures import lacks_much_data
 from ..diagnostics.usage.gaps import format_gap
 from ..diagnostics.usage.network_silence import describe_network_silences
 from ..diagnostics.usage.root_disk import build_measurement
-from ..diagnostics.usage.running_time import fetch_running_share, fetch_stopped_before
+from ..diagnostics.usage.running_time import (
+    fetch_running_share,
+    fetch_stopped_before,
+    may_include_backups,
+)
 from ..diagnostics.usage.silence import build_silence
 from ..diagnostics.usage.table import format_usage_table
 from ..models import Usage
@@ -91,7 +95,8 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
             # A container on ZFS never shows disk I/O. Coarse rows can hide a stop before a backup.
             if silence and machine.type == "qemu" and not machine.runs_only_for_backup:
                 usage.silence = build_silence(silence, times)
-            if table := format_usage_table(machine, record, period, times):
+            has_backups = may_include_backups(history, machine, summary)
+            if table := format_usage_table(machine, record, period, times, has_backups):
                 details.usage_tables.append(table)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)

@@ -8,7 +8,7 @@ without a task, and nodes discard old tasks.
 from ...cluster.backups.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.history.lifetimes import get_lifetime
 from ...cluster.history.pauses import Pause, fetch_possible_pauses
-from ...cluster.history.runs import Ending, fetch_backups, fetch_runs
+from ...cluster.history.runs import Ending, fetch_backups, fetch_runs, list_backup_jobs
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task_lists import (
@@ -67,6 +67,14 @@ def fetch_running_share(
     if is_accurate and _probe_runs_explain_share(history, machine, summary, share):
         return min(max(round(share, 4), MIN_SHARE), 1 - MIN_SHARE)
     return None
+
+
+def may_include_backups(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
+    """Whether some data may be from the backups of a VM that was off, which start its QEMU."""
+    was_off = summary.running_seconds < summary.measured_seconds or machine.runs_only_for_backup
+    if machine.type != "qemu" or not was_off:
+        return False
+    return bool(list_backup_jobs(history, machine.node) or get_lifetime(history, machine).backups)
 
 
 def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:

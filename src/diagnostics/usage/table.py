@@ -32,7 +32,13 @@ class Line(NamedTuple):
     summary: UsageSummary
 
 
-def format_usage_table(machine: Machine, record: Record, period: Span, times: TimeFormatter) -> str:
+def format_usage_table(
+    machine: Machine,
+    record: Record,
+    period: Span,
+    times: TimeFormatter,
+    may_include_backups: bool = False,
+) -> str:
     """Return a title, a heading and the lines. Return "" if there is too little to show."""
     samples = record.samples
     if not (samples and record.summary.running_seconds):
@@ -47,7 +53,10 @@ def format_usage_table(machine: Machine, record: Record, period: Span, times: Ti
     if not columns or len(texts) < MIN_LINES:
         return ""
     heading = " | ".join([scale.heading, *columns])
-    return "\n  ".join([f"{machine.short}: averages while it ran", heading, *texts])
+    title = f"{machine.short}: averages while it ran"
+    if may_include_backups:
+        title += ", or was backed up while off"
+    return "\n  ".join([title, heading, *texts])
 
 
 def _summarize_interval(interval: Interval, samples: Samples, maxima: Samples | None) -> Line:

@@ -29,6 +29,7 @@ from tests.support.rrd import (
     stopped_episode,
 )
 from tests.support.scenarios import NOW, healthy_scenario
+from tests.support.tasks import forget_backups
 from tests.support.transcripts import run_scenario
 
 TITLE = "Usage over time"
@@ -114,6 +115,22 @@ def test_the_text_and_the_notes_have_the_table_below_the_summary(look_up):
   Thu 2026-12-17 | {USUAL} | 00:00 to 19:03 only"""
     assert f"\n\n{TITLE}\n- {table}\n\n" in answer.text.partition("Usage: CPU")[2]
     assert table in answer.data["notes"]
+
+
+@pytest.mark.parametrize(
+    ("path", "was_off", "has_backups", "ending"),
+    [
+        (VM, True, True, "while it ran, or was backed up while off"),
+        (VM, True, False, "while it ran"),
+        (VM, False, True, "while it ran"),
+        (CONTAINER, True, True, "while it ran"),
+    ],
+)
+def test_the_data_of_a_vm_that_was_off_may_be_from_backups(ask, path, was_off, has_backups, ending):
+    episodes = [stopped_episode(NOW - 3 * DAY, NOW - DAY)] if was_off else []
+    overrides = [set_usage(path, "week", *episodes), *([] if has_backups else [forget_backups])]
+    answer = ask(*overrides, tool="list_machines", name=path.rpartition("/")[2], since="6d")
+    assert list_section(answer, TITLE)[0].endswith(ending)
 
 
 @pytest.mark.parametrize(

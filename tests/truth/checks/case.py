@@ -14,7 +14,7 @@ from tests.truth.proxmox import rrd, task_lists
 from tests.truth.proxmox.api import Api
 
 SENTENCE_FIELDS = ("attention", "observations", "good_news", "notes", "peaks", "not_seen")
-USAGE_TABLE = re.compile(rf"{phrases.GUEST.pattern}[^:]*: averages while it ran\n")
+USAGE_TABLE = re.compile(rf"{phrases.GUEST.pattern}[^:]*: averages while it ran.*\n")
 WEEKDAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 
 
