@@ -196,7 +196,9 @@ def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
             return ProxmoxError(cause)
         return ProxmoxError(cause, "Ask the user to check that task's log in Proxmox.")
     locked = f"{machine.label} has the lock {quote(str(machine.lock))}"
-    if machine.lock_without_task:
+    # A hibernation may have ended since its lock was read.
+    is_in_use = is_memory_in_use(machine, request.earlier_tasks, reader.now)
+    if machine.lock_without_task and not is_in_use:
         return ProxmoxError(
             f"{locked}, but no task is running", format_unlock_advice(history, machine)
         )

@@ -209,3 +209,21 @@ def test_a_container_is_not_checked_for_saved_memory(proxmox):
     path = add_guest(proxmox, "lxc")
     proxmox.responses[f"{path}/pending"] = ResourceException(595, "", "No route to host")
     assert "saved memory" not in act_on_mock("reboot").message
+
+
+SUSPENDING = set_machine("qemu/100", lock="suspending")
+INTERRUPTED_HIBERNATION = (SUSPENDING, SAVED_MEMORY, add_later_task("qmsuspend", KILLED))
+DISCARD_AND_UNLOCK = "on the node: qm set 100 --delete vmstate --skiplock 1, qm unlock 100."
+
+
+@pytest.mark.parametrize(("action", "state"), [("start", STOPPED), ("reboot", RUNNING)])
+def test_the_memory_of_an_interrupted_hibernation_goes_before_its_lock(act, ask, action, state):
+    text, _ = act(action, state, *INTERRUPTED_HIBERNATION)
+    assert DISCARD_AND_UNLOCK in text
+    assert DISCARD_AND_UNLOCK in ask(state, *INTERRUPTED_HIBERNATION).text
+
+
+def test_a_hibernation_that_ends_during_the_checks_keeps_its_memory(act):
+    text, _ = act("reboot", RUNNING, SUSPENDING, add_task_at(NOW - START - 5, "qmsuspend", 100))
+    assert "is not possible until the lock is released" in text
+    assert "vmstate" not in text

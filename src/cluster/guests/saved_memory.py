@@ -16,6 +16,7 @@ from ...transport.values import Row
 from ..tasks.task import Task
 
 HIBERNATION_LOCK = "suspended"
+SAVING_LOCK = "suspending"  # set with `vmstate`, before the memory is written
 HIBERNATION_TYPE = "qmsuspend"  # a suspend to RAM is a qmpause
 MEMORY_TASK_TYPES = (HIBERNATION_TYPE, "qmstart", "qmresume")
 QEMU_EXIT_ERROR = "start failed: QEMU exited with code"  # the guest has not run

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from ...cluster.guests.machines import CREATION_LOCKS
+from ...cluster.guests.saved_memory import SAVING_LOCK
 from ...cluster.history.migrated_copies import has_lock_of_unknown_migration
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import KINDS, Machine, ProxmoxError
@@ -78,7 +79,7 @@ def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
     Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
     need different advice.
     """
-    commands = ", ".join(f"{KINDS[m.type].command} unlock {m.vm_id}" for m in machines)
+    commands = ", ".join(map(_format_unlock_commands, machines))
     if machines[0].lock in CREATION_LOCKS:
         # A restore over an existing VM keeps the disks that the backup lacks.
         return (
@@ -87,6 +88,11 @@ def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
             "if it is an incomplete clone: after a restore, it can have disks that no backup has."
         )
     advice = f"Check what the last task left unfinished, then run on the node: {commands}."
+    if any(machine.lock == SAVING_LOCK for machine in machines):
+        advice = (
+            "An interrupted hibernation can leave incomplete or outdated saved memory, which a "
+            f"start would load even after qm unlock. {advice}"
+        )
     if possible_copies := [m for m in machines if has_lock_of_unknown_migration(history, m)]:
         return (
             f"No migration of {format_names_or_count(possible_copies)} is on record. A machine "
@@ -94,6 +100,15 @@ def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
             f"locked here, so rule that out first. {advice}"
         )
     return advice
+
+
+def _format_unlock_commands(machine: Machine) -> str:
+    unlock = f"{KINDS[machine.type].command} unlock {machine.vm_id}"
+    if machine.lock != SAVING_LOCK:
+        return unlock
+    # The lock keeps HA and backups from loading the memory, so it goes last. If the hibernation has
+    # removed the memory itself, the first command only warns (`update_vm_api` in API2/Qemu.pm).
+    return f"qm set {machine.vm_id} --delete vmstate --skiplock 1, {unlock}"
 
 
 def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:
