@@ -34,7 +34,7 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
     )
     if is_memory_in_use(vm, request.earlier_tasks, request.reader.api.now):
         return ProxmoxError(cause)  # the memory must not be discarded
-    discard = f"discard the memory: qm set {vm.vm_id} --delete vmstate on {vm.node}."
+    discard = _explain_discarding(request)
     options = (
         f"Ask an administrator to {discard}"
         if vm.runs
@@ -45,7 +45,25 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
         not request.has_read_tasks
         and "The VM's tasks could not be read, so try again in a minute first.",
         options,
-        "That also removes its lock, whereas qm unlock keeps the memory.",
         separator=" ",
     )
     return ProxmoxError(cause, advice)
+
+
+def explain_failed_resume(request: PowerRequest) -> str:
+    """Advise on a start that has failed, and has left the memory unproven."""
+    return (
+        "The VM still has its saved memory. If the guest ran before the start failed, that memory "
+        "is outdated and can corrupt the disks, so start_machine will not load it. Ask an "
+        "administrator to read the task's log. If the guest did not run, they can start the VM in "
+        f"Proxmox once the cause is fixed. Otherwise, they must {_explain_discarding(request)}"
+    )
+
+
+def _explain_discarding(request: PowerRequest) -> str:
+    """Return the text that completes "They must ..."."""
+    vm = request.before
+    return (
+        f"discard the memory: qm set {vm.vm_id} --delete vmstate on {vm.node}. That also removes "
+        "its lock, whereas qm unlock keeps the memory."
+    )

@@ -45,10 +45,10 @@ UNCHECKED = "Not checked, because the VM's configuration could not be read: whet
 def act(monkeypatch):
     """Return the answer and the replay. A POST's task fails, so each answer is an error."""
 
-    def act(action, *overrides):
+    def act(action, *overrides, exit_status="got timeout"):
         arguments = {"vm_id": 100, "node": "pve1"} | ({"force": True} if action == "stop" else {})
         tool = "stop_machine" if action == "shutdown" else f"{action}_machine"
-        state = (*overrides, accept_action(action))
+        state = (*overrides, accept_action(action, exit_status))
         scenario = healthy_scenario("", tool, *state, **arguments)
         answer, replay = run_scenario(scenario, monkeypatch, Outcome.ERROR)
         return answer.text, replay
@@ -100,7 +100,7 @@ PROVEN = {
 
 @pytest.mark.parametrize("state", PROVEN)
 def test_a_hibernated_vm_is_started_without_reading_a_log(act, state):
-    text, replay = act("start", *HIBERNATED, SAVED_MEMORY, *PROVEN[state])
+    text, replay = act("start", *HIBERNATED, SAVED_MEMORY, *PROVEN[state], exit_status=QEMU_EXITED)
     assert (len(replay.posts), "saved memory" in text) == (1, False)
     assert not [path for path in replay.source_by_path if "/log" in path and "alice" in path]
 
@@ -227,3 +227,9 @@ def test_a_hibernation_that_ends_during_the_checks_keeps_its_memory(act):
     text, _ = act("reboot", RUNNING, SUSPENDING, add_task_at(NOW - START - 5, "qmsuspend", 100))
     assert "is not possible until the lock is released" in text
     assert "vmstate" not in text
+
+
+@pytest.mark.parametrize(("status", "may_repeat"), [("got timeout", False), (QEMU_EXITED, True)])
+def test_a_failed_resume_is_to_be_repeated_only_if_qemu_has_exited(act, status, may_repeat):
+    text, _ = act("start", *HIBERNATED, SAVED_MEMORY, exit_status=status)
+    assert ("Start the machine again" in text, DISCARD in text) == (may_repeat, not may_repeat)

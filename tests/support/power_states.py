@@ -27,10 +27,10 @@ def set_ha_state(state, machine="qemu/100"):
     return set_machine(machine, hastate=state, ha={"managed": 1, "state": state})
 
 
-def accept_action(action):
+def accept_action(action, exit_status="got timeout"):
     """Let the POST succeed. Its task then fails, which ends the call soon."""
     upid = f"UPID:pve1:00000001:00000001:{NOW:08X}:qm{action}:100:mcp@pve!mcp-token:"
-    ending = {"status": "stopped", "exitstatus": "got timeout"}
+    ending = {"status": "stopped", "exitstatus": exit_status}
 
     def override(recorded):
         recorded["post"] = {"path": f"{VM}/status/{action}", "body": {}}
