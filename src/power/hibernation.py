@@ -6,6 +6,7 @@ This also refuses some harmless starts, as when the node has forgotten the hiber
 from ..cluster.guests.saved_memory import HIBERNATION_LOCK, has_saved_memory, is_memory_in_use
 from ..models import ProxmoxError
 from ..text.formatting import join_present
+from ..transport.values import parse_bool
 from .request import PowerRequest
 
 UNCHECKED_MEMORY_NOTE = (
@@ -63,7 +64,15 @@ def explain_failed_resume(request: PowerRequest) -> str:
 def _explain_discarding(request: PowerRequest) -> str:
     """Return the text that completes "They must ..."."""
     vm = request.before
-    return (
+    text = (
         f"discard the memory: qm set {vm.vm_id} --delete vmstate on {vm.node}. That also removes "
         "its lock, whereas qm unlock keeps the memory."
+    )
+    rows = request.fetch_pending_rows() or []
+    if not any(row.get("key") == "protection" and parse_bool(row.get("value")) for row in rows):
+        return text
+    # Protection forbids the deletion, and the lock forbids any other change (`update_vm_api`).
+    return (
+        f"{text} The VM is protected, so the memory can be discarded only after qm set {vm.vm_id} "
+        "--protection 0 --skiplock 1. Turn protection on again afterwards."
     )

@@ -233,3 +233,11 @@ def test_a_hibernation_that_ends_during_the_checks_keeps_its_memory(act):
 def test_a_failed_resume_is_to_be_repeated_only_if_qemu_has_exited(act, status, may_repeat):
     text, _ = act("start", *HIBERNATED, SAVED_MEMORY, exit_status=status)
     assert ("Start the machine again" in text, DISCARD in text) == (may_repeat, not may_repeat)
+
+
+@pytest.mark.parametrize(("action", "state"), [("start", STOPPED), ("stop", RUNNING)])
+def test_the_advice_to_discard_the_memory_of_a_protected_vm_can_be_followed(act, action, state):
+    protected = set_response(f"{VM}/pending", [{"key": "protection", "value": 1}])
+    text, _ = act(action, *HIBERNATED, FAILED_RESUME, state, protected)
+    assert f"{DISCARD} The VM is protected" in text
+    assert "only after qm set 100 --protection 0 --skiplock 1." in text
