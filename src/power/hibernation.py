@@ -33,7 +33,8 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
         f"{vm.label} has saved memory from a hibernation, and there is no proof that it is "
         "current. The next start would load it, and outdated memory can corrupt the disks"
     )
-    if is_memory_in_use(vm, request.earlier_tasks, request.reader.api.now):
+    # A backup starts an unlocked VM, which loads the memory and then deletes it.
+    if vm.lock == "backup" or is_memory_in_use(vm, request.earlier_tasks, request.reader.api.now):
         return ProxmoxError(cause)  # the memory must not be discarded
     discard = _explain_discarding(request)
     options = (

@@ -241,3 +241,9 @@ def test_the_advice_to_discard_the_memory_of_a_protected_vm_can_be_followed(act,
     text, _ = act(action, *HIBERNATED, FAILED_RESUME, state, protected)
     assert f"{DISCARD} The VM is protected" in text
     assert "only after qm set 100 --protection 0 --skiplock 1." in text
+
+
+def test_memory_that_a_backup_is_loading_is_not_to_be_discarded(act):
+    backup = set_machine("qemu/100", status="prelaunch", lock="backup"), run_task("vzdump")
+    text, replay = act("start", SAVED_MEMORY, *backup)
+    assert (text, replay.posts) == (f'{CAUSE} Call list_machines(name="100") in a minute.', [])
