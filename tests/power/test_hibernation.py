@@ -72,6 +72,7 @@ UNPROVEN = {
     ],
     "a later hibernation was cut off": [*HIBERNATED, add_later_task("qmsuspend", KILLED)],
     "the hibernation is forgotten": LOCKED_AS_HIBERNATED,
+    "an earlier VM with its ID hibernated": [*HIBERNATED, add_later_task("qmdestroy")],
     "it was only paused": [*LOCKED_AS_HIBERNATED, add_later_task("qmpause")],
     "it was unlocked": [*HIBERNATED, *UNLOCKED],
     "it was unlocked after a resume": [*HIBERNATED, FAILED_RESUME, *UNLOCKED],

@@ -13,6 +13,7 @@ from operator import attrgetter
 
 from ...models import Machine
 from ...transport.values import Row
+from ..history.lifetimes import LIFECYCLE_TYPES
 from ..tasks.task import Task
 
 HIBERNATION_LOCK = "suspended"
@@ -43,10 +44,13 @@ def is_memory_in_use(vm: Machine, tasks: list[Task], now: float) -> bool:
 
 def _find_final_hibernation(tasks: Iterable[Task]) -> Task | None:
     """Return the last hibernation if it has succeeded, and no later task may have run the guest."""
-    candidates = (
-        task
-        for task in tasks
-        if task.type in MEMORY_TASK_TYPES and not str(task.status).startswith(QEMU_EXIT_ERROR)
+    last = max(
+        filter(_decides_on_memory, tasks), key=attrgetter("start_time", "upid"), default=None
     )
-    last = max(candidates, key=attrgetter("start_time", "upid"), default=None)
     return last if last and last.type == HIBERNATION_TYPE and last.succeeded else None
+
+
+def _decides_on_memory(task: Task) -> bool:
+    if task.type in LIFECYCLE_TYPES:  # an earlier hibernation was another VM's
+        return task.succeeded
+    return task.type in MEMORY_TASK_TYPES and not str(task.status).startswith(QEMU_EXIT_ERROR)
