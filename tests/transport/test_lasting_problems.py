@@ -227,3 +227,16 @@ def test_a_new_failure_is_not_blamed_on_the_disk_of_a_repaired_one(monkeypatch):
     for state in ("ONLINE", "DEGRADED"):
         server.cluster.change_to(healthy_recording(*set_pool(state)))
         assert "/dev/sdb" not in " ".join(server.call(hanging=POOL).attention)
+
+
+def test_a_pools_old_errors_do_not_get_the_age_of_a_newer_list(monkeypatch):
+    server = Server(monkeypatch, *PROBLEMS["damaged files"][2])
+    server.call()
+    server.cluster.clock.sleep(3 * DAY)
+    server.cluster.before[POOL] = NOT_FORWARDED
+    server.call()
+    server.cluster.before[POOLS] = NOT_FORWARDED
+    overview = server.call()
+    assert has_finding(overview, 'CRITICAL: ZFS pool "tank"')
+    (gap,) = (line for line in overview.not_seen if "ZFS pools" in line)
+    assert gap.endswith("any figures shown are 3 days old")

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import Any, NamedTuple, TypedDict
 
 from ...models import share
@@ -101,7 +102,10 @@ def fetch_last_known_zfs_pools(reader: ClusterReader, nodes: Collection[str]) ->
         pools.append(_add_last_details(reader, pool) if is_late else pool)
     for node, row in _fetch_old_pool_rows(reader, nodes):
         pool = ZfsPool(node, sanitize(row.get("name")), sanitize(row.get("health")), {})
-        pools.append(_add_last_details(reader, pool)._replace(late_endpoint=ZFS_POOLS))
+        pool = _add_last_details(reader, pool)
+        # Only the list has a gap, but the details can be much older than the list.
+        oldest = replace(pool.late_endpoint or ZFS_POOLS, gap_label=ZFS_POOLS.gap_label)
+        pools.append(pool._replace(late_endpoint=oldest))
     return pools
 
 
