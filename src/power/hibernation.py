@@ -9,11 +9,6 @@ from ..text.formatting import join_present
 from ..transport.values import parse_bool
 from .request import PowerRequest
 
-UNCHECKED_MEMORY_NOTE = (
-    "Not checked, because the VM's configuration could not be read: whether it had saved memory "
-    "from a hibernation."
-)
-
 
 def refuse_if_memory_lacks_lock(request: PowerRequest) -> None:
     """Raise ProxmoxError for the start or reboot of a VM with saved memory but not its lock."""
@@ -24,6 +19,16 @@ def refuse_if_memory_lacks_lock(request: PowerRequest) -> None:
     request.is_memory_unchecked = rows is None
     if has_saved_memory(rows or []):
         raise build_saved_memory_error(request)
+
+
+def describe_unread_configuration(request: PowerRequest) -> str:
+    """Say which checks of a VM's start or reboot had no configuration, or return ""."""
+    if not request.is_memory_unchecked:
+        return ""
+    subject = "whether it had saved memory from a hibernation"
+    if request.action == "reboot":
+        subject += ", or lacked a storage or disk that its start needs"
+    return f"Not checked, because the VM's configuration could not be read: {subject}."
 
 
 def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:

@@ -25,7 +25,7 @@ from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
-from .hibernation import UNCHECKED_MEMORY_NOTE, build_saved_memory_error
+from .hibernation import build_saved_memory_error, describe_unread_configuration
 from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
@@ -118,7 +118,7 @@ def refuse_if_impossible(request: PowerRequest) -> None:
 
 def describe_open_checks(request: PowerRequest) -> str:
     """Say what is unknown about an action that was not refused, or return ""."""
-    memory_note = UNCHECKED_MEMORY_NOTE if request.is_memory_unchecked else ""
+    memory_note = describe_unread_configuration(request)
     if request.has_read_tasks or request.before.lock == "backup":  # which needs no tasks
         return memory_note
     subject = "whether another action was in progress"

@@ -204,6 +204,7 @@ def test_a_start_is_sent_after_three_seconds_and_says_what_was_not_checked(monke
 def test_pending_changes_that_fail_are_not_taken_for_a_check(act, action, state):
     text, replay = act(action, state, set_response(f"{VM}/pending", None, 595))
     assert (UNCHECKED in text, len(replay.posts)) == (True, 1)
+    assert ("lacked a storage or disk" in text) == (action == "reboot")
 
 
 def test_a_container_is_not_checked_for_saved_memory(proxmox):
