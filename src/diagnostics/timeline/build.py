@@ -107,12 +107,13 @@ def _fetch_groups(
     backups = [entry for entry in entries if entry.type == "vzdump"]
     logs.fetch_failed_backups(_select_in_scope(scope, backups))
     groups, omitted = group_and_limit_entries(_select_in_scope(scope, entries), limit)
+    unrelated_boots = [entry for entry in entries if entry.boot and not _is_in_scope(scope, entry)]
     logs.fetch_entry_details(groups)
     entries = _reselect_with_details(scope, groups)
     groups, more_omitted = group_and_limit_entries(entries, limit)
     groups.sort(key=_get_line_sort_key)
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
-    hidden = unlisted + _list_unconfirmed_steps(backups)
+    hidden = unlisted + unrelated_boots + _list_unconfirmed_steps(backups)
     failed_jobs = [e for e in entries if e.is_backup_job and (e.failed or e.has_thaw_error)]
     for group in groups:
         first = group[0]
