@@ -152,7 +152,7 @@ def _is_countable(
 ) -> bool:
     """Whether a line's entries are all repetitions of its action within its time."""
     first = group[0]
-    if first.type == "vzdump" and first.user in (None, ROOT_USER) and not first.failed:
+    if first.type == "vzdump" and first.user in (None, ROOT_USER) and all(map(_has_saved, group)):
         # The machine may also be in runs whose lines name no machines, or whose logs are unread.
         return scope.vm_ids is not None and not logs.has_unread_backup_jobs(first.time)
     if first.type is InferredEvent.NODE_LOSS or (first.boot and first.boot.may_hide_crash):
@@ -169,6 +169,12 @@ def _is_countable(
         _identify_action(entry) in actions and first.time <= entry.time <= group[-1].time
         for entry in hidden
     )
+
+
+def _has_saved(backup: Entry) -> bool:
+    """Whether a backup is listed as a success. Its task can have failed afterwards."""
+    results = backup.backup.results.values() if backup.backup else ()
+    return not backup.failed or (bool(results) and all(result.is_good for result in results))
 
 
 def _identify_action(entry: Entry) -> Hashable:
