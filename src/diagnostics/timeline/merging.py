@@ -221,6 +221,8 @@ def _build_action_key(entry: Entry) -> Hashable:
         bool(entry.request),
         error and normalize_error(error, entry.vm_id or entry.failed_vm_id),
         entry.has_thaw_error,
+        # A line gives the machines' results only if each of its backups has some.
+        entry.failed and bool(entry.backup and entry.backup.results),
         parent and (parent.type, parent.user, parent.node),
         parent and parent.boot and parent.boot.may_hide_crash,
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
