@@ -30,6 +30,7 @@ DEFAULT_MAX_EVENTS = 15  # events
 RELATED_TASK_LOOKBACK = HOUR  # how far before the period to look for the other tasks of an action
 NODE_SHUTDOWN_NOTE = "The task history does not show who rebooted or shut down a node."
 DESTROY_TYPES = ("qmdestroy", "vzdestroy")
+CRASH_STOP_TYPES = (InferredEvent.STOP_BEFORE_BOOT, InferredEvent.STOP_WITH_NODE)
 
 
 class Timeline(NamedTuple):
@@ -108,6 +109,7 @@ def _fetch_groups(
     logs.fetch_failed_backups(_select_in_scope(scope, backups))
     groups, omitted = group_and_limit_entries(_select_in_scope(scope, entries), limit)
     unrelated_boots = [entry for entry in entries if entry.boot and not _is_in_scope(scope, entry)]
+    crash_stops = [s for e in entries for s in (e, *e.subtasks) if s.type in CRASH_STOP_TYPES]
     logs.fetch_entry_details(groups)
     entries = _reselect_with_details(scope, groups)
     groups, more_omitted = group_and_limit_entries(entries, limit)
@@ -119,7 +121,9 @@ def _fetch_groups(
         first = group[0]
         first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)
         first.may_have_more = _may_have_unseen_repetitions(scope, first)
-        first.is_countable = _is_countable(scope, logs, group, hidden)
+        first.is_countable = _is_countable(scope, logs, group, hidden) and not (
+            first.window and _may_lack_stops(scope, group, crash_stops)
+        )
     return groups, unlisted
 
 
@@ -162,8 +166,6 @@ def _is_countable(
     names_failed_machines = first.failed and first.backup and first.backup.results
     if names_failed_machines and logs.has_unread_failed_backups(first.time, group[-1].time):
         return False
-    if first.window and _may_lack_stops(scope, group):
-        return False
     actions = set(map(_identify_action, group))
     return len(group) == 1 or not any(
         _identify_action(entry) in actions and first.time <= entry.time <= group[-1].time
@@ -182,9 +184,13 @@ def _identify_action(entry: Entry) -> Hashable:
     return entry.type, entry.vm_id or entry.subject
 
 
-def _may_lack_stops(scope: TimelineScope, group: EntryGroup) -> bool:
-    if group[0].type in (InferredEvent.STOP_BEFORE_BOOT, InferredEvent.STOP_WITH_NODE):
+def _may_lack_stops(scope: TimelineScope, group: EntryGroup, crash_stops: list[Entry]) -> bool:
+    if group[0].type in CRASH_STOP_TYPES:
         return True  # such a stop is listed only if RRD data dates it
+    subjects = {entry.subject for entry in group}
+    start, end = group[0].time, max(entry.end_time for entry in group)
+    if any(s.subject in subjects and s.time <= end and s.bounds[1] >= start for s in crash_stops):
+        return True  # that machine may have stopped by itself, before its node
     if scope.reader.timeouts:
         return True  # without its RRD data, any stop can be missing
     # A stop after which HA restarted the machine appears only as that restart.
