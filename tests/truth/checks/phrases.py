@@ -168,6 +168,7 @@ UNCHECKED_KILLS = re.compile(r"whether some shutdowns killed their VMs")
 
 BACKUP = re.compile(r"[Bb]ackup")
 UNREAD_BACKUPS = re.compile(r"Not every successful")
+UNREAD_LATER_LOGS = re.compile(r"Later ones could not be checked: not all tasks and logs were read")
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
 MACHINE_TALLY = re.compile(
     r"(?P<good>\d+) of (?P<all>\d+) machines? (?:in the backup jobs? )?\w+ backed up[^;.]*"

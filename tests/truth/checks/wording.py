@@ -11,6 +11,7 @@ from tests.truth.cluster.history import Verb
 from tests.truth.proxmox.task_lists import may_be_cut
 
 SKIPPED_PATTERNS = [re.compile(pattern) for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM)]
+MAX_SEARCHED_BACKUP_LOGS = 30  # per node
 
 
 class Clause(NamedTuple):
@@ -70,8 +71,19 @@ def check_qualifiers(case: Case) -> Iterator[Fault]:
     if case.is_impaired or has_omissions or any(map(may_be_cut, case.api.retained.values())):
         return
     for line in [*text.splitlines(), *(event["text"] for event in case.events)]:
+        if _exceeds_backup_search(case, line):
+            continue
         # Only a limited number of logs is read, which cuts the backups of a long period.
         is_vague = not case.period and phrases.UNREAD_BACKUPS.search(line)
         if qualifier := phrases.QUALIFIER.search(line) or is_vague:
             reason = f"nothing is missing, but the answer says {qualifier[0]!r}"
             yield Fault(reason, line, case.last_day, kind=Kind.QUALIFIER)
+
+
+def _exceeds_backup_search(case: Case, line: str) -> bool:
+    """Whether a line is right to say that too many logs have followed a machine's last backup."""
+    if not phrases.UNREAD_LATER_LOGS.search(line):
+        return False
+    since = case.parse_span(line).start
+    nodes = [t.node for t in case.history.tasks if t.type == "vzdump" and t.span.end >= since]
+    return any(nodes.count(node) > MAX_SEARCHED_BACKUP_LOGS for node in case.history.nodes)
