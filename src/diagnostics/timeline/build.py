@@ -115,15 +115,15 @@ def _fetch_groups(
     groups, more_omitted = group_and_limit_entries(entries, limit)
     groups.sort(key=_get_line_sort_key)
     unlisted = [e for e in chain(*omitted, *more_omitted) if _is_confirmed(scope, e)]
-    hidden = unlisted + unrelated_boots + _list_unconfirmed_steps(backups)
+    hidden = unlisted + _list_unconfirmed_steps(backups)
     failed_jobs = [e for e in entries if e.is_backup_job and (e.failed or e.has_thaw_error)]
     for group in groups:
         first = group[0]
         first.has_failed_runs = any(_may_be_later_run(failure, first) for failure in failed_jobs)
         first.may_have_more = _may_have_unseen_repetitions(scope, first)
-        first.is_countable = _is_countable(scope, logs, group, hidden) and not (
-            first.window and _may_lack_stops(scope, group, crash_stops)
-        )
+        first.has_omitted_boots = _is_repeated_among(group, unrelated_boots)
+        may_lack_stops = first.window and _may_lack_stops(scope, group, crash_stops)
+        first.is_countable = not may_lack_stops and _is_countable(scope, logs, group, hidden)
     return groups, unlisted
 
 
@@ -166,10 +166,15 @@ def _is_countable(
     names_failed_machines = first.failed and first.backup and first.backup.results
     if names_failed_machines and logs.has_unread_failed_backups(first.time, group[-1].time):
         return False
+    return not (first.has_omitted_boots or _is_repeated_among(group, hidden))
+
+
+def _is_repeated_among(group: EntryGroup, others: list[Entry]) -> bool:
+    """Whether other entries repeat a line's action within its time."""
     actions = set(map(_identify_action, group))
-    return len(group) == 1 or not any(
-        _identify_action(entry) in actions and first.time <= entry.time <= group[-1].time
-        for entry in hidden
+    return len(group) > 1 and any(
+        _identify_action(entry) in actions and group[0].time <= entry.time <= group[-1].time
+        for entry in others
     )
 
 

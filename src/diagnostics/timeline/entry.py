@@ -60,6 +60,7 @@ class Entry:
         may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
         may_lack_steps: The action began before the period, or before its node's oldest task.
         is_countable: False if the timeline itself has left out repetitions of the action.
+        has_omitted_boots: The node also booted within the line's time, without the machines.
         is_sample: The log of this entry was read in place of those of a long series of failures.
         is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         has_own_times: The times are those of the backups of a few selected machines.
@@ -97,6 +98,7 @@ class Entry:
     may_have_more: bool = False
     may_lack_steps: bool = False
     is_countable: bool = True
+    has_omitted_boots: bool = False
     is_sample: bool = False
     is_latest_backup: bool = False
     has_own_times: bool = False

@@ -118,7 +118,7 @@ def format_repetitions(group: EntryGroup) -> str:
         return f"{count} in total"
     if len(subjects) > 1:
         return f" ({count.strip()} in total)" if group[0].is_countable else ""
-    interval = find_regular_interval(group)
+    interval = None if group[0].has_omitted_boots else find_regular_interval(group)
     return f"{count}, {_format_interval(interval)}" if interval else count
 
 

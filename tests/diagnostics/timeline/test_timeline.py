@@ -87,6 +87,12 @@ def test_each_node_of_a_line_has_only_its_own_machines_every_time(fetch_timeline
     ]
 
 
+def test_a_machines_history_gives_no_interval_for_only_some_of_the_reboots(ask):
+    reboots = [*add_reboot(-hours * HOUR, 112 if hours % 2 else 100) for hours in range(34, 29, -1)]
+    text = ask(*reboots, tool="list_machines", name="100").text
+    assert "pve1 rebooted repeatedly; VM 100 (web) was stopped and started again." in text
+
+
 def test_a_forgotten_stop_is_no_exception_from_a_series_of_reboots(ask):
     reboots = [*add_reboot(hours * HOUR, 100) for hours in (-2, -1, 0)]
     text = ask(*reboots, forget_tasks_before(-2 * HOUR + 5)).text
