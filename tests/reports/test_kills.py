@@ -203,6 +203,19 @@ def test_forgotten_tasks_make_the_count_a_minimum(ask):
     assert "during at least 5 shutdowns" in kill
 
 
+@pytest.mark.parametrize(("seconds", "period"), [(61, {}), (31, {"since": "1d"})], ids=str)
+def test_a_shutdown_that_is_too_short_to_be_read_makes_the_count_a_minimum(ask, seconds, period):
+    kills = (add_shutdown(-n * HOUR) for n in range(1, 5))
+    (kill,) = list_kills(ask(*kills, add_shutdown(seconds=seconds), **period))
+    assert "during at least 4 shutdowns, the last known one at 17:03" in kill
+
+
+def test_the_count_is_a_minimum_if_the_vm_has_moved_to_a_node_with_forgotten_tasks(ask):
+    kills = (add_shutdown(-n * HOUR, vm_id=300) for n in range(1, 5))
+    (kill,) = list_kills(ask(*kills, forget_tasks_before(0, node="pve2")))
+    assert "during at least 4 shutdowns" in kill
+
+
 LOGS_OF_A_LOOKUP = {
     "no period": (add_nightly_kills(7), {}, 1),
     "no kill": (add_nightly_kills(7, log=CLEAN_LOG), {"since": "7d"}, 1),

@@ -118,8 +118,13 @@ def _explain_shutdowns(
     ]
     if len(kills) <= MAX_SEPARATE_KILLS:
         return [_explain_kill(reader, kill) for kill in kills]
-    has_all_tasks = history.find_start_of_record({kill.task.node for kill in kills}) <= span.start
-    return [_summarize_kills(reader, kills, has_all_tasks and len(read) == len(shutdowns))]
+    killed_ids = {kill.task.vm_id for kill in kills}
+    tasks = [*history.list_tasks(vm_id) for vm_id in killed_ids]
+    nodes = {task.node for task in tasks} | {m.node for m in machines if m.vm_id in killed_ids}
+    has_all_tasks = history.find_start_of_record(nodes) <= span.start
+    # A short shutdown can have been a kill too, after a short timeout.
+    has_all_logs = set(read).issuperset(_select_shutdowns(tasks, span))
+    return [_summarize_kills(reader, kills, has_all_tasks and has_all_logs)]
 
 
 def _fetch_first_logs(reader: ClusterReader, shutdowns: list[Task], min_seconds: int) -> list[Task]:

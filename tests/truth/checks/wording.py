@@ -12,6 +12,7 @@ from tests.truth.proxmox.task_lists import may_be_cut
 
 SKIPPED_PATTERNS = [re.compile(pattern) for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM)]
 MAX_SEARCHED_BACKUP_LOGS = 30  # per node
+NODE_SHUTDOWN_TIMEOUT = 180  # the log of a shorter shutdown may stay unread
 
 
 class Clause(NamedTuple):
@@ -71,7 +72,7 @@ def check_qualifiers(case: Case) -> Iterator[Fault]:
     if case.is_impaired or has_omissions or any(map(may_be_cut, case.api.retained.values())):
         return
     for line in [*text.splitlines(), *(event["text"] for event in case.events)]:
-        if _exceeds_backup_search(case, line):
+        if _exceeds_backup_search(case, line) or _may_lack_quick_kills(case, line):
             continue
         # Only a limited number of logs is read, which cuts the backups of a long period.
         is_vague = not case.period and phrases.UNREAD_BACKUPS.search(line)
@@ -87,3 +88,14 @@ def _exceeds_backup_search(case: Case, line: str) -> bool:
     since = case.parse_span(line).start
     nodes = [t.node for t in case.history.tasks if t.type == "vzdump" and t.span.end >= since]
     return any(nodes.count(node) > MAX_SEARCHED_BACKUP_LOGS for node in case.history.nodes)
+
+
+def _may_lack_quick_kills(case: Case, line: str) -> bool:
+    """Whether a line counts the kills of a VM that also had a short shutdown at that time."""
+    window = case.period or case.last_day
+    ids = {match["id"] for match in phrases.GUEST.finditer(line)}
+    return bool(phrases.KILLS.search(line)) and any(
+        task.span.seconds < NODE_SHUTDOWN_TIMEOUT and task.span.touches(window)
+        for task in case.history.tasks
+        if task.type == "qmshutdown" and task.status == "OK" and task.id in ids
+    )
