@@ -58,7 +58,7 @@ class Entry:
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
         may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
-        may_lack_steps: The action began before the period, or before its node's oldest task.
+        may_lack_steps: The action began before the oldest task that was read.
         is_countable: False if the timeline itself has left out repetitions of the action.
         has_omitted_boots: The node also booted within the line's time, without the machines.
         is_sample: The log of this entry was read in place of those of a long series of failures.
@@ -76,6 +76,7 @@ class Entry:
         cause: For a LATE_STOP, the phrase that names the shutdown or reboot.
         subtasks: The successful or running tasks that ran as steps of this action. For the loss of
             a node, the stops of its machines.
+        earlier_steps: The steps of a node's event that ended before the period, and are not shown.
         parent: The action of which this entry is a subtask.
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
@@ -112,6 +113,7 @@ class Entry:
     request: Task | None = None
     cause: str = ""
     subtasks: list[Entry] = field(default_factory=list)
+    earlier_steps: list[Entry] = field(default_factory=list)
     parent: Entry | None = None
     boot: Boot | None = None
     lost_node: str = ""

@@ -168,15 +168,16 @@ def find_irregular_subjects(group: EntryGroup) -> set[Hashable]:
     """Return the machines that only some of a node's reboots or bulk actions stopped or started."""
     irregular: set[Hashable] = set()
     for entries in group_by(group, attrgetter("node")).values():
-        all_steps = {*_list_steps(entry) for entry in entries}
+        all_steps = {*_identify_steps(entry.subtasks) for entry in entries}
         for entry in entries:
             if not entry.may_lack_steps:
-                irregular.update(subject for subject, _ in all_steps - _list_steps(entry))
+                missing = all_steps - _identify_steps(entry.subtasks + entry.earlier_steps)
+                irregular.update(subject for subject, _ in missing)
     return irregular
 
 
-def _list_steps(entry: Entry) -> set[tuple[Hashable, bool]]:
-    return {(step.subject, step.type in START_TYPES) for step in entry.subtasks}
+def _identify_steps(steps: list[Entry]) -> set[tuple[Hashable, bool]]:
+    return {(step.subject, step.type in START_TYPES) for step in steps}
 
 
 def _build_action_key(entry: Entry) -> Hashable:

@@ -59,11 +59,13 @@ def fetch_machine_entries(
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
     actions = attach_subtasks([*node_entries, *entries.values()])
     for entry in node_entries:  # a stop before the period would lack HA's start on another node
+        entry.earlier_steps = [step for step in entry.subtasks if step.bounds[1] < scope.start]
         entry.subtasks = [step for step in entry.subtasks if step.bounds[1] >= scope.start]
     for entry in actions:
         if entry.boot or entry.type in BULK_TYPES:
             record_start = scope.history.find_start_of_record([entry.node])
-            entry.may_lack_steps = entry.time < max(scope.start, record_start)
+            known_since = record_start if entry.boot else max(scope.start, record_start)
+            entry.may_lack_steps = entry.time < known_since
     return [*actions, *stop_entries, *_fetch_restarts_without_task(scope)]
 
 
