@@ -62,6 +62,11 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     r"stopped then or earlier, without a Proxmox task": _WITHOUT_TASK,
     r"and of .* ended": {Verb.METRICS_END},
     r"went down with the node, or while the node reported no metrics": _WITHOUT_TASK,
+    r"went down with the node,? or just before it": {
+        Verb.DOWN_WITH_NODE,
+        Verb.SHUTDOWN_WITH_NODE,
+        Verb.STOP_BEFORE_CRASH,
+    },
     r"(?:went down|stopped) with (?:the |its |their )?(?:node|pve\d)": {
         Verb.DOWN_WITH_NODE,
         Verb.SHUTDOWN_WITH_NODE,

@@ -53,7 +53,11 @@ def _check_clause(
     """Without a reservation, a clause about one node claims `count` steps for each machine."""
     span = find_event_span(event)
     nodes = set(phrases.NODE.findall(event["text"]))
-    subjects = parse_subjects(clause) or [Subject(vm_id) for vm_id in event["vm_ids"]]
+    subjects = parse_subjects(clause) or [
+        Subject(guest.vm_id, name=guest.name)  # an ID can have been reused within the event
+        for guest in case.history.guests
+        if guest.vm_id in event["vm_ids"] and guest.life.touches(span)
+    ]
     outcomes = [
         [
             _has_step(case, action, step, subject)
