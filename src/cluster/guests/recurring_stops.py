@@ -5,6 +5,7 @@ counted if the start before it is forgotten.
 """
 
 from itertools import pairwise
+from typing import NamedTuple
 
 from ...models import Machine
 from ...text.formatting import group_by
@@ -24,8 +25,19 @@ GAP_LABEL = "repeated stops"
 TIMEFRAMES = ("day", "week")
 
 
-def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict[int, list[Stop]]:
-    """Return each such machine's stops of the last week by vm_id, oldest first."""
+class StopSeries(NamedTuple):
+    """A machine's stops without a task, oldest first.
+
+    Attributes:
+        may_have_more: It also went off with its node since the first stop, or else just before.
+    """
+
+    stops: list[Stop]
+    may_have_more: bool
+
+
+def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict[int, StopSeries]:
+    """Return each such machine's stops of the last week by vm_id."""
     reader = history.reader
     since = reader.now - WEEK
     # Deriving a week of runs for every machine would slow the overview down.
@@ -39,7 +51,7 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
     stops += fetch_last_stops(history, stopped, TIMEFRAMES)
     counted = sorted((stop for stop in stops if _is_counted(stop, since)), key=_estimate_time)
     return {
-        vm_id: series
+        vm_id: StopSeries(series, _has_later_stop_with_node(series[0], stops))
         for vm_id, series in group_by(counted, lambda stop: stop.machine.vm_id).items()
         if _is_recurring(series, reader.fetch_time_formatter())
     }
@@ -81,6 +93,14 @@ def _is_counted(stop: Stop, since: float) -> bool:
     if stop.cause is not StopCause.NO_STOP_TASK or stop.node_boot_time or stop.expired_request:
         return False
     return (stop.time or stop.run.start) > since
+
+
+def _has_later_stop_with_node(first: Stop, stops: list[Stop]) -> bool:
+    return any(
+        stop.node_boot_time and stop.run.start > first.run.start
+        for stop in stops
+        if stop.machine.vm_id == first.machine.vm_id
+    )
 
 
 def _estimate_time(stop: Stop) -> float:

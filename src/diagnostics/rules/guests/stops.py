@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
-from ....cluster.guests.recurring_stops import fetch_recurring_stops
+from ....cluster.guests.recurring_stops import StopSeries, fetch_recurring_stops
 from ....cluster.guests.unwanted_stops import (
     ONBOOT_GAP_LABEL,
     fetch_lasting_stops,
@@ -72,10 +72,10 @@ def _explain_waiting_machines(
     )
 
 
-def _check_recurring_stops(history: TaskHistory, series: list[Stop]) -> Finding:
-    last = series[-1]
+def _check_recurring_stops(history: TaskHistory, series: StopSeries) -> Finding:
+    last = series.stops[-1]
     times = history.reader.fetch_time_formatter()
-    since = times.format(series[0].bounds[0])
+    since = times.format(series.stops[0].bounds[0])
     when = _format_stop_time(last, times) if last.time else times.format_when(*last.bounds)
     memory = explain_memory_before_stops(history, [last])
     text = join_present(
@@ -87,15 +87,16 @@ def _check_recurring_stops(history: TaskHistory, series: list[Stop]) -> Finding:
     return Finding(Severity.WARNING if memory else Severity.NOTICE, text)
 
 
-def _describe_recurrence(series: list[Stop], times: TimeFormatter) -> str:
+def _describe_recurrence(series: StopSeries, times: TimeFormatter) -> str:
     """Return the sentence to add to the finding about a machine that is off."""
-    when = times.format_when(*series[0].bounds, *series[-1].bounds)
-    return f"{series[0].machine.short} {_count_stops(series)} {when}."
+    when = times.format_when(*series.stops[0].bounds, *series.stops[-1].bounds)
+    return f"{series.stops[0].machine.short} {_count_stops(series)} {when}."
 
 
-def _count_stops(series: list[Stop]) -> str:
+def _count_stops(series: StopSeries) -> str:
     cause = "as after a shutdown from inside or a crash"
-    return f"stopped without a Proxmox task on record ({cause}) {len(series)} times"
+    count = f"{len(series.stops)} or more" if series.may_have_more else len(series.stops)
+    return f"stopped without a Proxmox task on record ({cause}) {count} times"
 
 
 def _describe_old_stops(stops: list[Stop]) -> str:
@@ -105,7 +106,7 @@ def _describe_old_stops(stops: list[Stop]) -> str:
 
 
 def _check_unexpected_stops(
-    context: RuleContext, stops: list[Stop], recurring: dict[int, list[Stop]]
+    context: RuleContext, stops: list[Stop], recurring: dict[int, StopSeries]
 ) -> Iterator[Finding]:
     """Report the machines that stopped unexpectedly.
 
