@@ -22,10 +22,10 @@ from ..storage.storages import (
     list_node_storages,
 )
 from ..tasks.backup_targets import DEFAULT_TARGET
-from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult
 from .backups import BackupJobRow, fetch_enabled_jobs, get_job_target, job_includes_machine
-from .search import find_nodes_with_local_default, find_start_of_backup_record
+from .record import BackupRecord
+from .search import find_nodes_with_local_default
 
 
 class Archive(NamedTuple):
@@ -56,20 +56,16 @@ class BackupStorage(NamedTuple):
 
 
 def fetch_backup_storages(
-    reader: ClusterReader,
-    machines: list[Machine],
-    logs: list[BackupLog],
-    nodes: list[str],
-    endpoint: StorageEndpoint,
+    record: BackupRecord, machines: list[Machine], nodes: list[str], endpoint: StorageEndpoint
 ) -> list[BackupStorage]:
     """Return the storages that have a known archive. `endpoint` is requested from the `nodes`."""
-    guests = _index_guests(
-        fetch_enabled_jobs(reader), machines, find_nodes_with_local_default(logs)
-    )
+    reader = record.reader
+    local_default = find_nodes_with_local_default(record.logs)
+    guests = _index_guests(fetch_enabled_jobs(reader), machines, local_default)
     if not guests:
         return []
     storages = _fetch_storages(reader, nodes, endpoint)
-    _add_archives(guests, logs, shared={storage.storage for storage in storages if storage.shared})
+    _add_archives(guests, record, {storage.storage for storage in storages if storage.shared})
     guests_by_location = group_by(guests, lambda key: (guests[key].machine.node, key[1]))
     backup_storages = []
     for storage in storages:
@@ -105,8 +101,8 @@ def _index_guests(
     return guests
 
 
-def _add_archives(guests: Guests, logs: list[BackupLog], shared: set[str]) -> None:
-    for log in logs:
+def _add_archives(guests: Guests, record: BackupRecord, shared: set[str]) -> None:
+    for log in record.logs:
         storage = log.storage
         for vm_id, result in log.results.items():
             guest = guests.get((vm_id, storage))
@@ -116,11 +112,6 @@ def _add_archives(guests: Guests, logs: list[BackupLog], shared: set[str]) -> No
                 guest.archives.append(Archive(guest.machine, result.size, result, log))
 
 
-def has_all_later_logs(
-    history: TaskHistory, logs: list[BackupLog], archives: Iterable[Archive]
-) -> bool:
-    """Whether `logs` would show every backup of the same machines after these archives."""
-    return all(
-        find_start_of_backup_record(history, logs, archive.machine, archive.result.end_time) == 0
-        for archive in archives
-    )
+def probe_all_later_logs(record: BackupRecord, archives: Iterable[Archive]) -> bool:
+    """Whether the record would show every backup of the same machines after these archives."""
+    return all(record.probe_complete_since(a.machine, a.result.end_time) for a in archives)

@@ -48,7 +48,7 @@ def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     # HA moves stopped machines without a task.
     was_stopped_by_ha = machine.ha == "stopped" or "hastop" in {task.type for task in tasks}
     if not was_stopped_by_ha:
-        nodes &= _list_nodes(history, machine)
+        nodes &= list_known_nodes(history, machine)
     own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
     jobs = _list_jobs_on_nodes(history, nodes)
     return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
@@ -60,7 +60,7 @@ def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Tas
     return sorted(jobs, key=attrgetter("start_time"), reverse=True)
 
 
-def _list_nodes(history: TaskHistory, machine: Machine, since: float = 0) -> set[str]:
+def list_known_nodes(history: TaskHistory, machine: Machine, since: float = 0) -> set[str]:
     """Return the nodes on which a machine is known to have been.
 
     An offline node counts only if the machine had a task there that ended after `since`.
@@ -278,7 +278,7 @@ def find_start_of_backup_record(
         task.operation in moves and task.end_time > since for task in lifetime.tasks
     )
     may_have_left |= not get_backup_results(logs, machine.vm_id)
-    nodes = _list_nodes(history, machine, since)
+    nodes = list_known_nodes(history, machine, since)
     may_be_anywhere = machine.managed and not machine.runs
     if (may_be_anywhere or may_have_left) and _probe_in_any_job(history.reader, machine):
         nodes.update(

@@ -9,8 +9,8 @@ from ....cluster.backups.included_volumes import (
     is_missing_pool,
     parse_excluded_volumes,
 )
+from ....cluster.backups.record import BackupRecord
 from ....cluster.storage.storages import fetch_disabled_storage_names
-from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine, ProxmoxError
 from ....text.formatting import group_by, inflect, join_present, join_truncated
 from ....text.sanitize import quote
@@ -31,16 +31,15 @@ def check_backup_jobs(
     context: RuleContext,
     jobs: list[BackupJob],
     machines: list[Machine],
-    logs: list[BackupLog],
+    record: BackupRecord,
     outcomes: list[BackupOutcome],
 ) -> Iterator[Finding]:
     relevant_jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
     enabled_jobs = [job for job in relevant_jobs if job.enabled]
     disabled_jobs = [job for job in relevant_jobs if not job.enabled]
-    history = context.fetch_history()
     if machines and probe_no_enabled_job(context.reader):
         problem = join_present(NO_JOB, _describe_disabled(disabled_jobs), separator=": ")
-        dates = context.is_cluster_wide and explain_old_backups(history, machines, logs)
+        dates = context.is_cluster_wide and explain_old_backups(record, machines)
         text = join_present(f"{problem}.", dates, OTHER_SOFTWARE_NOTE, separator=" ")
         yield Finding(Severity.NOTICE, text)
         return
@@ -49,7 +48,8 @@ def check_backup_jobs(
         noun = inflect(disabled_jobs, "job", "jobs")
         yield Finding(Severity.NOTICE, f"Backup {noun} {_describe_disabled(disabled_jobs)}.")
     if not context.reader.fetch_error(BACKUP_JOBS):
-        yield from check_backup_coverage(history, [job for job in jobs if job.enabled], machines)
+        all_enabled = [job for job in jobs if job.enabled]
+        yield from check_backup_coverage(record.history, all_enabled, machines)
     yield from _check_job_contents(context, enabled_jobs)
 
 

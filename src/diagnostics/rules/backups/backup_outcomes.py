@@ -11,7 +11,6 @@ from typing import NamedTuple
 from ....cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
-    DueBackups,
     command_includes_machine,
     command_names_machine,
     fetch_enabled_jobs,
@@ -21,8 +20,8 @@ from ....cluster.backups.backups import (
     job_matches_log,
     parse_selection,
 )
+from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
-from ....cluster.backups.search import find_start_of_backup_record
 from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
 from ....cluster.tasks.backup_targets import (
     DEFAULT_TARGET,
@@ -68,7 +67,7 @@ def format_common_target(outcomes: list[BackupOutcome]) -> str:
     return format_target(names.pop() if len(names) == 1 else outcomes[0].target)
 
 
-def may_have_later_backup(outcome: BackupOutcome, logs: list[BackupLog]) -> bool:
+def may_have_later_backup(record: BackupRecord, outcome: BackupOutcome) -> bool:
     """Whether a good backup may have reached the same storage under another name.
 
     An unnamed default may be any storage except "local", which an archive's path would show.
@@ -76,35 +75,35 @@ def may_have_later_backup(outcome: BackupOutcome, logs: list[BackupLog]) -> bool
     target = outcome.shown_target
     if target.kind is not TargetKind.STORAGE or target == LOCAL_TARGET:
         return target == DEFAULT_TARGET
-    unnamed = (log for log in logs if log.target == DEFAULT_TARGET)
+    unnamed = (log for log in record.list_logs(outcome.machine) if log.target == DEFAULT_TARGET)
     good = find_last_good_backup(get_backup_results(unnamed, outcome.machine.vm_id))
     return good.archive_time > outcome.last_good_time
 
 
 def fetch_backup_outcome(
-    history: TaskHistory, job: BackupJob, machine: Machine, logs: list[BackupLog]
+    record: BackupRecord, job: BackupJob, machine: Machine
 ) -> BackupOutcome | None:
     """Return the outcome of a machine's last backup to the job's storage.
 
     Returns None if the outcome is unknown, for example because a backup is still running or a
     node's task list is unavailable.
     """
-    own_logs = [log for log in logs if machine.vm_id in log.results and job.target in log.targets]
+    own_logs = [log for log in record.list_logs(machine) if job.target in log.targets]
     shown_target = own_logs[0].target if own_logs and job.target == DEFAULT_TARGET else job.target
     build_outcome = partial(BackupOutcome, machine, job.target, shown_target)
     results = get_backup_results(own_logs, machine.vm_id)
     last = results[0] if results else NO_BACKUP
     last_good_time = find_last_good_backup(results).archive_time
     is_up_to_date = last_good_time > job.last_due
-    run = _find_unfinished_run(history, job, machine, logs, last)
+    run = _find_unfinished_run(record, job, machine, last)
     if run and run.error:
         last = BackupResult(run.task.end_time, run.error, earliest_end=run.earliest_end)
     elif last == NO_BACKUP or last.end_time < job.missed_before:
         if run and run.task.is_running:
-            history.reader.gaps.add("backup results", "a backup is still running", machine.node)
-        if run or not _probe_last_run_on_record(history, job, machine, logs, last):
+            record.reader.gaps.add("backup results", "a backup is still running", machine.node)
+        if run or not _probe_last_run_on_record(record, job, machine, last):
             return None
-        if last != NO_BACKUP and get_lifetime(history, machine).start <= job.last_due:
+        if last != NO_BACKUP and get_lifetime(record.history, machine).start <= job.last_due:
             missed = BackupResult(job.last_due, "")
             return build_outcome(missed, last_good_time, True, is_up_to_date)
     has_hung = bool(last.error) and last.archive_time < job.missed_before
@@ -112,7 +111,7 @@ def fetch_backup_outcome(
     may_be_outdated = (
         bool(last.error)
         and last.end_time < job.last_due
-        and not _probe_last_run_on_record(history, job, machine, logs, last)
+        and not _probe_last_run_on_record(record, job, machine, last)
     )
     return build_outcome(
         last, last_good_time, is_up_to_date=is_up_to_date, may_be_outdated=may_be_outdated
@@ -120,31 +119,23 @@ def fetch_backup_outcome(
 
 
 def _probe_last_run_on_record(
-    history: TaskHistory,
-    job: BackupJob,
-    machine: Machine,
-    logs: list[BackupLog],
-    last: BackupResult,
+    record: BackupRecord, job: BackupJob, machine: Machine, last: BackupResult
 ) -> bool:
-    """Whether `logs` would show a backup of the machine since the job was last due."""
-    other_runs = fetch_runs_of_other_jobs(history, job)
-    record_start = find_start_of_backup_record(history, logs, machine, last.end_time, other_runs)
+    """Whether the record would show a backup of the machine since the job was last due."""
+    other_runs = fetch_runs_of_other_jobs(record.history, job)
+    record_start = record.fetch_start(machine, last.end_time, other_runs)
     if record_start is None:  # the failed request is a gap already
         return False
     if record_start > job.last_due:
         subject = f"backups to {format_target(job.target)}"
         reason = "the search of tasks and logs does not reach back far enough"
-        history.reader.gaps.add(subject, reason, machine.node)
+        record.reader.gaps.add(subject, reason, machine.node)
         return False
     return True
 
 
 def _find_unfinished_run(
-    history: TaskHistory,
-    job: BackupJob,
-    machine: Machine,
-    logs: list[BackupLog],
-    last: BackupResult,
+    record: BackupRecord, job: BackupJob, machine: Machine, last: BackupResult
 ) -> BackupLog | None:
     """Return the log of the job's latest run if that run has not backed up the machine.
 
@@ -153,6 +144,7 @@ def _find_unfinished_run(
     """
     if last.end_time >= job.last_due:
         return None
+    history, logs = record.history, record.logs
     blocker = find_blocking_backup(history, machine.node, job.last_due)
     if blocker and _has_run_too_long(history, blocker, job):
         logs = [log for log in logs if not log.is_waiting]  # it will not get its turn
@@ -227,7 +219,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
 
 
 def find_failed_outcomes(
-    machines: list[Machine], logs: list[BackupLog], since: float, with_unresolved: bool
+    record: BackupRecord, machines: list[Machine], since: float, with_unresolved: bool
 ) -> Iterator[BackupOutcome]:
     """Yield each machine's last backup to each storage, if that backup failed after `since`.
 
@@ -235,11 +227,10 @@ def find_failed_outcomes(
     has had no good backup on any storage.
     """
     for machine in machines:
-        machine_logs = [log for log in logs if machine.vm_id in log.results]
-        last_good = find_last_good_backup(get_backup_results(machine_logs, machine.vm_id))
-        cutoff = min(since, last_good.end_time) if with_unresolved else since
+        machine_logs = record.list_logs(machine)
+        cutoff = min(since, record.find_last_good(machine).end_time) if with_unresolved else since
         for target in sorted({log.target for log in machine_logs}):
-            results = get_backup_results(machine_logs, machine.vm_id, resolve_target(target))
+            results = record.list_results(machine, resolve_target(target))
             # A backup that failed before it logged its target is superseded by any later one.
             is_current = target != UNKNOWN_TARGET or not machine_logs[0].targets
             if is_current and results[0].error and results[0].end_time >= cutoff:
@@ -247,58 +238,52 @@ def find_failed_outcomes(
                 yield BackupOutcome(machine, target, target, results[0], last_good_time)
 
 
-def _find_due_job(due: DueBackups, machine: Machine, log: BackupLog) -> BackupJob | None:
-    """Return the job that will repeat a machine's backup to a log's target."""
-    keys = ((machine.vm_id, target) for target in log.targets)
-    return next((due[key][0] for key in keys if key in due), None)
-
-
 def fetch_current_failures(
-    history: TaskHistory, machines: list[Machine], due: DueBackups, logs: list[BackupLog]
+    record: BackupRecord, machines: list[Machine]
 ) -> Iterator[tuple[BackupOutcome, BackupLog]]:
     """Yield the failed last backups that are recent or that a job will repeat, with their logs.
 
     Unlike in `fetch_backup_outcome`, a job's failure outlasts a run that was missed or is running.
     """
-    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+    for outcome in find_failed_outcomes(record, machines, since=0, with_unresolved=False):
         machine, last = outcome.machine, outcome.last
-        log = next(log for log in logs if log.results.get(machine.vm_id) is last)
-        is_current = last.end_time >= history.reader.now - RECENT_FAILURE_AGE
-        if job := _find_due_job(due, machine, log):
-            run = _find_unfinished_run(history, job, machine, logs, last)
+        log = record.find_log(machine, last)
+        is_current = last.end_time >= record.reader.now - RECENT_FAILURE_AGE
+        if job := record.find_due_job(machine, log):
+            run = _find_unfinished_run(record, job, machine, last)
             if run and run.error:  # a later run has failed as a whole
                 continue
             is_current |= last.end_time >= job.missed_before
             # A manual backup may be a retry of the job's run, or much older than the job.
             due_count = sum(time > last.end_time for time in job.due_times)
             if (log.is_scheduled or due_count <= 1) and not is_current:
-                is_current = _probe_last_run_on_record(history, job, machine, logs, last)
+                is_current = _probe_last_run_on_record(record, job, machine, last)
         if is_current:
             yield outcome, log
 
 
 def find_failures_without_room(
-    machines: list[Machine], due: DueBackups, logs: list[BackupLog], now: float
+    record: BackupRecord, machines: list[Machine]
 ) -> Iterator[tuple[Machine, BackupLog]]:
     """Yield the backups that did not fit, unless a good one to the same storage has followed.
 
     A retry that is refused or stopped does not show that there is room. The machine's last attempt
     must be recent, or one that a job will repeat.
     """
-    for outcome in find_failed_outcomes(machines, logs, since=0, with_unresolved=False):
+    for outcome in find_failed_outcomes(record, machines, since=0, with_unresolved=False):
         machine = outcome.machine
-        is_recent = outcome.last.end_time >= now - RECENT_FAILURE_AGE
-        for log in logs:
-            result = log.results.get(machine.vm_id) if log.target == outcome.target else None
+        is_recent = outcome.last.end_time >= record.reader.now - RECENT_FAILURE_AGE
+        for log in record.list_logs(machine):
+            result = log.results[machine.vm_id] if log.target == outcome.target else None
             if result and result.is_good:
                 break
             is_relevant = result and result.full_target_error and log.storage
-            if is_relevant and (is_recent or _find_due_job(due, machine, log)):
+            if is_relevant and (is_recent or record.find_due_job(machine, log)):
                 yield machine, log
 
 
 def find_failed_task_logs(
-    history: TaskHistory, machines: list[Machine], logs: list[BackupLog], since: float
+    record: BackupRecord, machines: list[Machine], since: float
 ) -> list[BackupLog]:
     """Return the logs of backup tasks that failed entirely after the time `since`, oldest first.
 
@@ -309,7 +294,7 @@ def find_failed_task_logs(
     """
     failed = []
     later_tasks: set[tuple[object, ...]] = set()
-    for position, log in enumerate(logs):
+    for position, log in enumerate(record.logs):
         keys: list[tuple[object, ...]] = [(log.task.node, log.task.id)]
         for target in reversed(log.targets):
             keys.append((*keys[0], target))
@@ -319,7 +304,7 @@ def find_failed_task_logs(
         is_current = keys[-1] not in later_tasks and (log.targets or not log.task.id)
         is_recent_failure = log.error and log.task.end_time > since
         is_open = is_recent_failure and is_current
-        if is_open and not _was_repeated(history, log, machines, logs[:position]):
+        if is_open and not _was_repeated(record.history, log, machines, record.logs[:position]):
             failed.append(log)
         later_tasks.update(keys)
     return failed[::-1]

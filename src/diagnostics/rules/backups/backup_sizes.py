@@ -5,9 +5,8 @@ Templates are left out, as in the count of the machines that were backed up.
 
 from collections.abc import Iterator
 
-from ....cluster.backups.archives import BackupStorage, Guest, has_all_later_logs
-from ....cluster.tasks.task_lists import TaskHistory
-from ....cluster.tasks.vzdump_log import BackupLog
+from ....cluster.backups.archives import BackupStorage, Guest, probe_all_later_logs
+from ....cluster.backups.record import BackupRecord
 from ....models import Storage
 from ....text.formatting import format_bytes, format_file_size, pluralize
 from ....text.names import format_storage_location
@@ -17,19 +16,17 @@ MAX_LARGEST_BACKUPS = 3
 
 
 def check_backup_sizes(
-    history: TaskHistory, logs: list[BackupLog], backup_storages: list[BackupStorage]
+    record: BackupRecord, backup_storages: list[BackupStorage]
 ) -> Iterator[Finding]:
     for storage, guests in backup_storages:
         guests = [guest for guest in guests if not guest.machine.template]
         if any(guest.archives for guest in guests):
-            yield Finding(Severity.OK, _describe_sizes(history, logs, storage, guests))
+            yield Finding(Severity.OK, _describe_sizes(record, storage, guests))
 
 
-def _describe_sizes(
-    history: TaskHistory, logs: list[BackupLog], storage: Storage, guests: list[Guest]
-) -> str:
+def _describe_sizes(record: BackupRecord, storage: Storage, guests: list[Guest]) -> str:
     archives = [guest.archives[0] for guest in guests if guest.archives]
-    latest = "latest" if has_all_later_logs(history, logs, archives) else "latest known"
+    latest = "latest" if probe_all_later_logs(record, archives) else "latest known"
     total = format_file_size(sum(archive.size for archive in archives))
     predicate = f"took {total} on {format_storage_location(storage)}"
     if storage.total and storage.available is not None:

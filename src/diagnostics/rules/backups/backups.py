@@ -12,8 +12,8 @@ from ....cluster.backups.backups import (
     find_due_backups,
     probe_backup_covered,
 )
+from ....cluster.backups.record import BackupRecord, fetch_backup_record
 from ....cluster.backups.runs import find_blocking_backup
-from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import find_node_at
 from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.failure_reasons import normalize_error
@@ -79,40 +79,40 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     jobs = fetch_backup_jobs(context.reader, machines)
     due = find_due_backups(jobs)
     history = context.fetch_history()
-    logs = fetch_backup_logs(history, context.fetch_machines(), due)
+    record = fetch_backup_record(history, context.fetch_machines(), due)
     outcomes = [
         outcome
         for job, machine in due.values()
-        if (outcome := fetch_backup_outcome(history, job, machine, logs))
+        if (outcome := fetch_backup_outcome(record, job, machine))
     ]
-    yield from check_running_backups(context, logs)
-    yield from _check_last_backups(context, due, logs, outcomes)
+    yield from check_running_backups(context, record)
+    yield from _check_last_backups(context, record, outcomes)
     yield from check_missing_backups(context, due, outcomes)
-    yield from check_empty_backups(context, logs)
-    yield from check_failed_thaws(context, logs)
+    yield from check_empty_backups(context, record)
+    yield from check_failed_thaws(context, record)
     if not due:
-        yield from check_unscheduled_backups(machines, logs, context.reader.fetch_time_formatter())
-    yield from check_backup_jobs(context, jobs, machines, logs, outcomes)
+        yield from check_unscheduled_backups(record, machines)
+    yield from check_backup_jobs(context, jobs, machines, record, outcomes)
     if context.is_cluster_wide:
-        yield from check_notifications(logs)
+        yield from check_notifications(record)
         yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
     storages = fetch_backup_storages(
-        context.reader, context.fetch_machines(), logs, context.online, context.storage_endpoint
+        record, context.fetch_machines(), context.online, context.storage_endpoint
     )
     if context.is_cluster_wide:
-        yield from check_backup_sizes(history, logs, storages)
-    yield from check_next_backups(history, due, logs, storages)
+        yield from check_backup_sizes(record, storages)
+    yield from check_next_backups(record, storages)
 
 
 def _check_last_backups(
-    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+    context: RuleContext, record: BackupRecord, outcomes: list[BackupOutcome]
 ) -> Iterator[Finding]:
     """Report failed and missed backups, and the number of successful backups on each storage."""
     times = context.reader.fetch_time_formatter()
     problems = [outcome for outcome in outcomes if outcome.last.error]
     since = times.now - RECENT_FAILURE_AGE
     failures = find_failed_outcomes(
-        context.fetch_machines(), logs, since, with_unresolved=not context.is_cluster_wide
+        record, context.fetch_machines(), since, with_unresolved=not context.is_cluster_wide
     )
     # A job's failure is in both lists, but its log may have another name for the target, or none.
     known = {(o.machine.vm_id, o.last.end_time, o.last.error) for o in problems}
@@ -120,20 +120,19 @@ def _check_last_backups(
         f for f in failures if (f.machine.vm_id, f.last.end_time, f.last.error) not in known
     )
     for group in _group_by_cause(problems):
-        text = _describe_backup_problem(group, logs, times) + _explain_lock_holder(context, group)
+        text = _describe_backup_problem(record, group) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
-    yield from check_missed_runs(context, due, logs, outcomes)
-    history = context.fetch_history()
+    yield from check_missed_runs(context, record, outcomes)
     reported_errors = {outcome.last.error for outcome in problems}
     failed_logs = [
         log
-        for log in find_failed_task_logs(history, context.fetch_all_machines(), logs, since)
+        for log in find_failed_task_logs(record, context.fetch_all_machines(), since)
         if log.error not in reported_errors and _probe_relevant(context, log)
     ]
     for log_group in group_by(failed_logs, lambda log: (log.target, log.error)).values():
         yield _build_failed_task_finding(log_group, times)
-    yield from _summarize_outcomes(context.reader, outcomes, due)
+    yield from _summarize_outcomes(context.reader, outcomes, record.due)
 
 
 def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
@@ -155,9 +154,8 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
     return [list(group.values()) for group in groups.values()]
 
 
-def _describe_backup_problem(
-    group: list[BackupOutcome], logs: list[BackupLog], times: TimeFormatter
-) -> str:
+def _describe_backup_problem(record: BackupRecord, group: list[BackupOutcome]) -> str:
+    times = record.reader.fetch_time_formatter()
     first = group[0]
     names = format_names_or_count(outcome.machine for outcome in group)
     target = _format_destination(first.shown_target)
@@ -173,7 +171,7 @@ def _describe_backup_problem(
     if first.last_good_time:
         good_times = times.format_range(outcome.last_good_time for outcome in group)
         last_good = f"Last known good backup{target}: {good_times}.{_describe_oldest(group)}"
-    elif any(may_have_later_backup(outcome, logs) for outcome in group):
+    elif any(may_have_later_backup(record, outcome) for outcome in group):
         last_good = (
             "The last good backup there is unknown, because not all logs name their storage."
         )

@@ -7,10 +7,8 @@ here. Its VM still gets the notice on excluded disks.
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import find_last_good_backup, get_backup_results
-from ....cluster.backups.search import find_start_of_backup_record
+from ....cluster.backups.record import BackupRecord
 from ....cluster.guests.failed_restores import fetch_vms_left_without_disks
-from ....cluster.tasks.vzdump_log import BackupLog
 from ....text.formatting import inflect
 from ....text.names import format_names_or_ids
 from ..base import Finding, RuleContext, Severity
@@ -21,21 +19,17 @@ ADVICE = (
 )
 
 
-def check_empty_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
-    history = context.fetch_history()
+def check_empty_backups(context: RuleContext, record: BackupRecord) -> Iterator[Finding]:
     suspect_ids = {
-        vm_id for log in logs for vm_id, result in log.results.items() if result.has_no_disks
-    }
-    latest = {
-        vm_id: find_last_good_backup(get_backup_results(logs, vm_id)) for vm_id in suspect_ids
+        vm_id for log in record.logs for vm_id, result in log.results.items() if result.has_no_disks
     }
     suspects = [vm for vm in context.fetch_machines() if vm.vm_id in suspect_ids]
-    reported = fetch_vms_left_without_disks(history, suspects)  # by `check_failed_tasks`
-    vms = [vm for vm in suspects if latest[vm.vm_id].has_no_disks and vm not in reported]
+    reported = fetch_vms_left_without_disks(record.history, suspects)  # by `check_failed_tasks`
+    vms = [vm for vm in suspects if record.find_last_good(vm).has_no_disks and vm not in reported]
     if not vms:
         return
     is_complete = all(
-        find_start_of_backup_record(history, logs, vm, latest[vm.vm_id].end_time) == 0 for vm in vms
+        record.probe_complete_since(vm, record.find_last_good(vm).end_time) for vm in vms
     )
     text = (
         f"The {'latest' if is_complete else 'latest known'} {inflect(vms, 'backup', 'backups')} of "

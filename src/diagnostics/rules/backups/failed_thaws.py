@@ -8,12 +8,13 @@ A frozen VM can therefore lose its finding after two more backups that cannot re
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import NO_BACKUP, get_backup_results
+from ....cluster.backups.backups import NO_BACKUP
+from ....cluster.backups.record import BackupRecord
 from ....cluster.guests.disk_writes import fetch_start_of_write_pause
 from ....cluster.history.lifetimes import get_lifetime
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import TaskHistory
-from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
+from ....cluster.tasks.vzdump_log import BackupResult
 from ....models import Machine
 from ....text.formatting import group_by, inflect
 from ....text.names import format_names_or_count
@@ -25,17 +26,19 @@ from ..base import Finding, RuleContext, Severity
 MIN_WRITE_PAUSE = 30 * MINUTE  # after the backup, and up to now
 
 
-def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
-    history = context.fetch_history()
+def check_failed_thaws(context: RuleContext, record: BackupRecord) -> Iterator[Finding]:
     failed_ids = {
-        vm_id for log in logs for vm_id, result in log.results.items() if result.may_leave_frozen
+        vm_id
+        for log in record.logs
+        for vm_id, result in log.results.items()
+        if result.may_leave_frozen
     }
     failures = [
         (machine, last)
         for machine in context.fetch_machines()
         if machine.vm_id in failed_ids and machine.runs
-        if (last := _find_last_chance_to_thaw(logs, machine)).may_leave_frozen
-        if not _has_booted_since(history, machine, last.archive_time)
+        if (last := _find_last_chance_to_thaw(record, machine)).may_leave_frozen
+        if not _has_booted_since(record.history, machine, last.archive_time)
     ]
     workers = [
         context.reader.api.submit(_check_disk_writes, context.reader, machine, result)
@@ -56,9 +59,9 @@ def check_failed_thaws(context: RuleContext, logs: list[BackupLog]) -> Iterator[
         yield Finding(Severity.NOTICE, text)
 
 
-def _find_last_chance_to_thaw(logs: list[BackupLog], vm: Machine) -> BackupResult:
+def _find_last_chance_to_thaw(record: BackupRecord, vm: Machine) -> BackupResult:
     """A backup that gets no answer from the guest agent leaves a frozen VM frozen."""
-    results = get_backup_results(logs, vm.vm_id)
+    results = record.list_results(vm)
     return next((result for result in results if not result.was_agent_silent), NO_BACKUP)
 
 

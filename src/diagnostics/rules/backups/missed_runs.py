@@ -6,14 +6,13 @@ finding is worded to be true for both.
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import BackupJob, DueBackups
+from ....cluster.backups.backups import BackupJob
+from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
-from ....cluster.backups.search import find_start_of_backup_record
 from ....cluster.history.lifetimes import find_node_at
 from ....cluster.history.outages import probe_offline_at
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
-from ....cluster.tasks.vzdump_log import BackupLog
 from ....text.formatting import group_by, inflect, join_present, join_truncated
 from ....text.names import format_names_or_count
 from ....text.times import DAY
@@ -29,13 +28,13 @@ RUN_NOW_STEP = 'select the job in Datacenter > Backup and click "Run now".'
 
 
 def check_missed_runs(
-    context: RuleContext, due: DueBackups, logs: list[BackupLog], outcomes: list[BackupOutcome]
+    context: RuleContext, record: BackupRecord, outcomes: list[BackupOutcome]
 ) -> Iterator[Finding]:
     history = context.fetch_history()
     times = context.reader.fetch_time_formatter()
 
     def get_group_key(outcome: BackupOutcome) -> tuple[BackupJob, Task | None, bool]:
-        job, _ = due[outcome.machine.vm_id, outcome.target]
+        job, _ = record.due[outcome.machine.vm_id, outcome.target]
         blocker = find_blocking_backup(history, outcome.machine.node, job.last_due)
         return job, blocker, outcome.last_good_time > 0
 
@@ -50,7 +49,7 @@ def check_missed_runs(
                 separator=" ",
             )
         text = join_present(
-            _explain_last_backups(history, job, logs, group),
+            _explain_last_backups(record, job, group),
             f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
             "that run was missed unless the job has changed since.",
             next_step,
@@ -59,25 +58,22 @@ def check_missed_runs(
         yield Finding(Severity.WARNING, text)
 
 
-def _explain_last_backups(
-    history: TaskHistory, job: BackupJob, logs: list[BackupLog], group: list[BackupOutcome]
-) -> str:
+def _explain_last_backups(record: BackupRecord, job: BackupJob, group: list[BackupOutcome]) -> str:
     names = format_names_or_count(outcome.machine for outcome in group)
     subject = f"{names} {inflect(group, 'has', 'have')}"
     target = format_common_target(group)
     oldest = min(outcome.last_good_time for outcome in group)
     newest = max(outcome.last_good_time for outcome in group)
-    is_uncertain = any(may_have_later_backup(outcome, logs) for outcome in group)
+    is_uncertain = any(may_have_later_backup(record, outcome) for outcome in group)
     if not newest and is_uncertain:
         return f"{subject} no known backup on {target}."
     if not newest:
         return f"{subject} no good backup on {target} in the latest logs."
-    other_runs = fetch_runs_of_other_jobs(history, job)
+    other_runs = fetch_runs_of_other_jobs(record.history, job)
     is_complete = all(
-        find_start_of_backup_record(history, logs, o.machine, o.last_good_time, other_runs) == 0
-        for o in group
+        record.probe_complete_since(o.machine, o.last_good_time, other_runs) for o in group
     )
-    times = history.reader.fetch_time_formatter()
+    times = record.reader.fetch_time_formatter()
     since = times.format_with_age(newest)
     if oldest < newest - DAY:
         since += f", and one of them since {times.format_with_age(oldest)}"

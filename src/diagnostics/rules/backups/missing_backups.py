@@ -11,11 +11,10 @@ from ....cluster.backups.backups import (
     NO_BACKUP,
     BackupJob,
     DueBackups,
-    get_backup_results,
     job_includes_machine,
 )
+from ....cluster.backups.record import fetch_backup_record
 from ....cluster.backups.runs import find_blocking_backup
-from ....cluster.backups.search import fetch_backup_logs
 from ....cluster.history.lifetimes import existed_at
 from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Machine
@@ -64,10 +63,10 @@ def _probe_no_results(context: RuleContext, job: BackupJob) -> bool:
         if job_includes_machine(job.row, m) and not m.template
     ]
     due = {(machine.vm_id, job.target): (job, machine) for machine in machines}
-    logs = fetch_backup_logs(context.fetch_history(), machines, due)
-    if any(_may_be_run_without_results(log, job) for log in logs):
+    record = fetch_backup_record(context.fetch_history(), machines, due)
+    if any(_may_be_run_without_results(log, job) for log in record.logs):
         return False
-    return not any(get_backup_results(logs, machine.vm_id, job.target) for machine in machines)
+    return not any(record.list_results(machine, job.target) for machine in machines)
 
 
 def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:

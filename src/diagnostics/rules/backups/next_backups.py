@@ -19,8 +19,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from ....cluster.backups.archives import Archive, BackupStorage, Guest, has_all_later_logs
-from ....cluster.backups.backups import DueBackups
+from ....cluster.backups.archives import Archive, BackupStorage, Guest, probe_all_later_logs
+from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.retention import probe_never_pruned
 from ....cluster.forecast.forecasts import FORECAST_MAX_USAGE_RATIO
 from ....cluster.history.stretches import REACH_BY_TIMEFRAME
@@ -28,8 +28,6 @@ from ....cluster.storage.history import build_history_endpoint, fetch_measuremen
 from ....cluster.storage.shared_space import get_free_space
 from ....cluster.storage.storages import fetch_live_storage
 from ....cluster.tasks.logs import fetch_vzdump_logs
-from ....cluster.tasks.task_lists import TaskHistory
-from ....cluster.tasks.vzdump_log import BackupLog
 from ....models import Storage
 from ....text.formatting import format_bytes, format_file_size, inflect, join_present, pluralize
 from ....text.names import format_storage_location
@@ -64,29 +62,24 @@ class Need(NamedTuple):
 
 
 def check_next_backups(
-    history: TaskHistory,
-    due: DueBackups,
-    logs: list[BackupLog],
-    backup_storages: list[BackupStorage],
+    record: BackupRecord, backup_storages: list[BackupStorage]
 ) -> Iterator[Finding]:
     """Each storage has its own thread, so that the requests to hung nodes do not add up."""
     workers = [
-        history.reader.api.submit(_check_storage, history, due, logs, backup_storage)
+        record.reader.api.submit(_check_storage, record, backup_storage)
         for backup_storage in backup_storages
         if MIN_USAGE_RATIO <= backup_storage.storage.fullness < FORECAST_MAX_USAGE_RATIO
     ]
     return filter(None, (worker.result() for worker in workers))
 
 
-def _check_storage(
-    history: TaskHistory, due: DueBackups, logs: list[BackupLog], backup_storage: BackupStorage
-) -> Finding | None:
-    reader = history.reader
+def _check_storage(record: BackupRecord, backup_storage: BackupStorage) -> Finding | None:
+    reader = record.reader
     storage, guests = backup_storage
     needs = [need for need in _fetch_needs(reader, backup_storage) if _may_not_fit(storage, need)]
-    if not needs or _probe_in_use(history, logs, storage):
+    if not needs or _probe_in_use(record, storage):
         return None
-    if _has_failed_without_room(due, logs, backup_storage, reader.now):
+    if _has_failed_without_room(record, backup_storage):
         return None
     need = next((need for need in needs if _probe_had_room(reader, storage, need)), None)
     if not need:
@@ -95,7 +88,7 @@ def _check_storage(
     severity = _choose_severity(storage, need)
     if severity is None:
         return None
-    last = _choose_adjectives(history, logs, guests, need)
+    last = _choose_adjectives(record, guests, need)
     sentences = (
         _describe_need(storage, need, severity, last),
         _describe_reserve(storage, need),
@@ -173,25 +166,23 @@ def _needs_reserve(storage: Storage, need: Need) -> bool:
     return storage.available < need.size <= get_free_space(storage)
 
 
-def _probe_in_use(history: TaskHistory, logs: list[BackupLog], storage: Storage) -> bool:
+def _probe_in_use(record: BackupRecord, storage: Storage) -> bool:
     """Whether a backup may be writing to a storage, or has only just ended."""
-    reader = history.reader
-    tasks = history.list_tasks_active_since(reader.now - SETTLING_TIME, ["vzdump"])
+    reader = record.reader
+    tasks = record.history.list_tasks_active_since(reader.now - SETTLING_TIME, ["vzdump"])
     tasks = [task for task in tasks if storage.shared or task.node in storage.nodes]
     running = [task for task in tasks if task.is_running]  # the history has read their logs
-    known = [*fetch_vzdump_logs(reader, running, NO_GAP).values(), *logs]
+    known = [*fetch_vzdump_logs(reader, running, NO_GAP).values(), *record.logs]
     storage_by_task = {log.task: log.storage for log in known}
     return any(storage_by_task.get(task, "") in ("", storage.storage) for task in tasks)
 
 
-def _has_failed_without_room(
-    due: DueBackups, logs: list[BackupLog], backup_storage: BackupStorage, now: float
-) -> bool:
+def _has_failed_without_room(record: BackupRecord, backup_storage: BackupStorage) -> bool:
     storage, guests = backup_storage
     machines = [guest.machine for guest in guests]
     return any(
         log.storage == storage.storage and (storage.shared or log.task.node in storage.nodes)
-        for _, log in find_failures_without_room(machines, due, logs, now)
+        for _, log in find_failures_without_room(record, machines)
     )
 
 
@@ -203,13 +194,11 @@ def _probe_had_room(reader: ClusterReader, storage: Storage, need: Need) -> bool
     return before is not None and before.free >= need.size
 
 
-def _choose_adjectives(
-    history: TaskHistory, logs: list[BackupLog], guests: list[Guest], need: Need
-) -> str:
+def _choose_adjectives(record: BackupRecord, guests: list[Guest], need: Need) -> str:
     """Return "last", with the qualifiers that make it true of the archives."""
     latest = {guest.machine.vm_id: guest.archives[0] for guest in guests if guest.archives}
     has_later = any(latest[archive.machine.vm_id] is not archive for archive in need.archives)
-    is_complete = has_all_later_logs(history, logs, need.archives)
+    is_complete = probe_all_later_logs(record, need.archives)
     return join_present(
         "last", not is_complete and "known", has_later and "scheduled", separator=" "
     )

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
-from ....cluster.tasks.vzdump_log import BackupLog
+from ....cluster.backups.record import BackupRecord
 from ....text.formatting import group_by, inflect, join_truncated
 from ....text.sanitize import quote, sanitize
 from ..base import Finding, Severity
 
 
-def check_notifications(logs: list[BackupLog]) -> Iterator[Finding]:
-    finished = [log for log in logs if not (log.task.is_running or log.fetch_error)]
+def check_notifications(record: BackupRecord) -> Iterator[Finding]:
+    finished = [log for log in record.logs if not (log.task.is_running or log.fetch_error)]
     finished.sort(key=lambda log: log.task.end_time)
     targets_by_node = {log.task.node: log.failed_notification_targets for log in finished}
     nodes = sorted(node for node, targets in targets_by_node.items() if targets)

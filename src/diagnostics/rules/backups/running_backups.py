@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from ....cluster.backups.backups import fetch_enabled_jobs
+from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import may_be_stuck
 from ....cluster.tasks.logs import fetch_vzdump_logs
 from ....cluster.tasks.task_types import Operation
@@ -24,7 +25,7 @@ STUCK_BACKUP_ADVICE = (
 )
 
 
-def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterator[Finding]:
+def check_running_backups(context: RuleContext, record: BackupRecord) -> Iterator[Finding]:
     """Report each running backup, with a warning if it takes far too long.
 
     list_machines gets only the backups that are working on one of its machines.
@@ -49,7 +50,7 @@ def check_running_backups(context: RuleContext, logs: list[BackupLog]) -> Iterat
             severity = Severity.WARNING
             text += f"{_explain_progress(context, log)} {STUCK_BACKUP_ADVICE}"
             text += _explain_interrupting_jobs(reader, task.node)
-        elif delay := _explain_slow_container(context, log, logs):
+        elif delay := _explain_slow_container(context, log, record):
             severity = Severity.WARNING
             text += f" {delay} Check the task log."
         elif not is_waiting:
@@ -102,7 +103,7 @@ def _find_end_of_previous_machine(log: BackupLog) -> int:
     return max((result.end_time for result in log.results.values()), default=log.task.start_time)
 
 
-def _explain_slow_container(context: RuleContext, log: BackupLog, logs: list[BackupLog]) -> str:
+def _explain_slow_container(context: RuleContext, log: BackupLog, record: BackupRecord) -> str:
     """Name the container that a backup is at, if that takes hours, and much longer than last time.
 
     A VM's backup can be that much slower for a good reason: it is no longer incremental.
@@ -111,9 +112,9 @@ def _explain_slow_container(context: RuleContext, log: BackupLog, logs: list[Bac
     if not machine or machine.type != "lxc" or log.has_waited:
         return ""
     seconds = int(context.reader.now) - _find_end_of_previous_machine(log)
-    for earlier in logs:
-        result = earlier.results.get(machine.vm_id)
-        if result and result.is_good and result.start_time and earlier.target == log.target:
+    for earlier in record.list_logs(machine):
+        result = earlier.results[machine.vm_id]
+        if result.is_good and result.start_time and earlier.target == log.target:
             usual = result.end_time - result.start_time
             if seconds >= max(MIN_SLOW_BACKUP_DURATION, SLOW_BACKUP_RATIO * usual):
                 return (

@@ -5,21 +5,17 @@ For example, a script may run vzdump directly, or a job may have been disabled s
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import find_last_good_backup, get_backup_results
-from ....cluster.backups.search import find_start_of_backup_record
-from ....cluster.tasks.task_lists import TaskHistory
-from ....cluster.tasks.vzdump_log import BackupLog
+from ....cluster.backups.record import BackupRecord
 from ....models import Machine
 from ....text.formatting import inflect, join_truncated, pluralize
-from ....text.times import WEEK, TimeFormatter
+from ....text.times import WEEK
 from ..base import Finding, Severity
 
 
-def check_unscheduled_backups(
-    machines: list[Machine], logs: list[BackupLog], times: TimeFormatter
-) -> Iterator[Finding]:
+def check_unscheduled_backups(record: BackupRecord, machines: list[Machine]) -> Iterator[Finding]:
     """Report how many machines have a backup from the last week."""
-    last_times = _find_last_times(machines, logs)
+    times = record.reader.fetch_time_formatter()
+    last_times = _find_last_times(record, machines)
     recent = {vm_id: time for vm_id, time in last_times.items() if time > times.now - WEEK}
     if not recent:
         return
@@ -31,28 +27,26 @@ def check_unscheduled_backups(
     yield Finding(Severity.OK, text)
 
 
-def explain_old_backups(
-    history: TaskHistory, machines: list[Machine], logs: list[BackupLog]
-) -> str:
+def explain_old_backups(record: BackupRecord, machines: list[Machine]) -> str:
     """Date the machines' last backups, or return "" if `check_unscheduled_backups` dates all."""
-    times = history.reader.fetch_time_formatter()
-    last_times = _find_last_times(machines, logs)
+    times = record.reader.fetch_time_formatter()
+    last_times = _find_last_times(record, machines)
     if all(time > times.now - WEEK for time in last_times.values()):
         return ""
     subject = inflect(last_times, "backup was", "backups were")
     text = f"The last known {subject} made {times.format_dates(*last_times.values())}"
     if others := [machine for machine in machines if machine.vm_id not in last_times]:
-        is_complete = all(find_start_of_backup_record(history, logs, m, 0) == 0 for m in others)
+        is_complete = all(record.probe_complete_since(machine, 0) for machine in others)
         count = f"{len(others):,} of {pluralize(len(machines), 'machine')}"
         source = "on record" if is_complete else "in the logs that were read"
         text += f", and {count} {inflect(others, 'has', 'have')} none {source}"
     return f"{text}."
 
 
-def _find_last_times(machines: list[Machine], logs: list[BackupLog]) -> dict[int, int]:
+def _find_last_times(record: BackupRecord, machines: list[Machine]) -> dict[int, int]:
     """Return the time of each machine's last known good backup by vm_id, if it has one."""
     return {
         machine.vm_id: time
         for machine in machines
-        if (time := find_last_good_backup(get_backup_results(logs, machine.vm_id)).archive_time)
+        if (time := record.find_last_good(machine).archive_time)
     }

@@ -28,6 +28,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ....cluster.backups.backups import BACKUP_JOBS, fetch_backup_jobs, find_due_backups
+from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.search import fetch_logs_of_last_results
 from ....cluster.guests.machines import fetch_machines
 from ....cluster.storage.shared_space import (
@@ -115,11 +116,12 @@ def _fetch_failures_from_logs(reader: ClusterReader, nodes: list[str]) -> Iterat
     due = find_due_backups(fetch_backup_jobs(reader, machines))
     history = fetch_node_history(reader, nodes)
     logs = fetch_logs_of_last_results(history, machines, due, reader.now - RECENT_FAILURE_AGE)
+    record = BackupRecord(history, due, logs)
     current = {
         (outcome.machine.vm_id, log.task)
-        for outcome, log in fetch_current_failures(history, machines, due, logs)
+        for outcome, log in fetch_current_failures(record, machines)
     }
-    for machine, log in find_failures_without_room(machines, due, logs, reader.now):
+    for machine, log in find_failures_without_room(record, machines):
         is_current = (machine.vm_id, log.task) in current
         result = log.results[machine.vm_id]
         yield SpaceFailure(machine, log.task.node, log.storage, result, is_current)

@@ -18,7 +18,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
-from ....cluster.backups.search import fetch_backup_logs
+from ....cluster.backups.record import fetch_backup_record
 from ....cluster.ceph.storages import CEPH_TYPES
 from ....cluster.disks.zfs_pools import (
     ZFS_POOLS,
@@ -115,8 +115,8 @@ def _fetch_too_full_storages(context: RuleContext) -> NodeStorages:
         return context.too_full
     machines = [machine for machine in context.fetch_machines() if not machine.template]
     due = find_due_backups(fetch_backup_jobs(context.reader, machines))
-    logs = fetch_backup_logs(context.fetch_history(), context.fetch_machines(), due)
-    failures = find_failures_without_room(context.fetch_machines(), due, logs, context.reader.now)
+    record = fetch_backup_record(context.fetch_history(), context.fetch_machines(), due)
+    failures = find_failures_without_room(record, context.fetch_machines())
     return {(log.task.node, log.storage) for _, log in failures}
 
 
