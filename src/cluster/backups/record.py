@@ -19,7 +19,7 @@ from .backups import (
     get_backup_results,
     job_includes_machine,
 )
-from .search import fetch_backup_logs, list_backup_tasks, list_known_nodes
+from .search import fetch_backup_logs, list_backup_tasks_since, list_known_nodes
 
 
 class BackupRecord:
@@ -79,9 +79,8 @@ class BackupRecord:
         if history.is_hidden or not nodes <= history.indexes.keys():
             return None
         start = history.find_start_of_record(nodes)
-        # This runs for each machine and task, so it avoids the cost of calling `Task.overlaps`.
-        for task in list_backup_tasks(history, machine):
-            if 0 < task.end_time < since or task in unrelated:
+        for task in list_backup_tasks_since(history, machine, since):
+            if task in unrelated:
                 continue
             if task not in self._log_by_task:  # the search ended before it got this far
                 start = max(start, task.end_time)

@@ -8,7 +8,9 @@ An offline node's logs cannot be read, so a guest that has left that node has no
 its next one on another node.
 """
 
+import math
 from collections.abc import Collection, Container, Iterable
+from itertools import takewhile
 from operator import attrgetter
 
 from ...models import Machine
@@ -43,21 +45,49 @@ type Searches = dict[tuple[int, Target], list[Task]]  # the unread tasks, by vm_
 
 def list_backup_tasks(history: TaskHistory, machine: Machine) -> list[Task]:
     """Return the backup tasks that may have included a machine, newest first."""
-    tasks = history.list_tasks(machine.vm_id)
-    nodes = frozenset(history.indexes)
-    # HA moves stopped machines without a task.
-    was_stopped_by_ha = machine.ha == "stopped" or "hastop" in {task.type for task in tasks}
-    if not was_stopped_by_ha:
-        nodes &= list_known_nodes(history, machine)
-    own = [task for task in tasks if task.type == "vzdump" and task.node in nodes]
+    nodes = _list_nodes_to_search(history, machine)
+    own = _list_own_tasks(history, machine, nodes)
     jobs = _list_jobs_on_nodes(history, nodes)
     return sorted(own + jobs, key=attrgetter("start_time"), reverse=True) if own else jobs
+
+
+def list_backup_tasks_since(history: TaskHistory, machine: Machine, since: float) -> list[Task]:
+    """Return those of `list_backup_tasks` that had not ended before a time, in any order.
+
+    An overview calls this for each machine, so it does not visit a node's older jobs.
+    """
+
+    def is_later(task: Task) -> bool:
+        return task.overlaps(since, math.inf)
+
+    nodes = _list_nodes_to_search(history, machine)
+    own = filter(is_later, _list_own_tasks(history, machine, nodes))
+    return [*own, *takewhile(is_later, _list_jobs_by_end(history, nodes))]
+
+
+def _list_nodes_to_search(history: TaskHistory, machine: Machine) -> frozenset[str]:
+    nodes = frozenset(history.indexes)
+    # HA moves stopped machines without a task.
+    types = {task.type for task in history.list_tasks(machine.vm_id)}
+    was_stopped_by_ha = machine.ha == "stopped" or "hastop" in types
+    return nodes if was_stopped_by_ha else nodes & list_known_nodes(history, machine)
+
+
+def _list_own_tasks(history: TaskHistory, machine: Machine, nodes: frozenset[str]) -> list[Task]:
+    tasks = history.list_tasks(machine.vm_id)
+    return [task for task in tasks if task.type == "vzdump" and task.node in nodes]
 
 
 @once_per_call
 def _list_jobs_on_nodes(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
     jobs = [*list_backup_jobs(history, node) for node in sorted(nodes)]
     return sorted(jobs, key=attrgetter("start_time"), reverse=True)
+
+
+@once_per_call
+def _list_jobs_by_end(history: TaskHistory, nodes: frozenset[str]) -> list[Task]:
+    jobs = _list_jobs_on_nodes(history, nodes)
+    return sorted(jobs, key=lambda task: task.end_time or math.inf, reverse=True)
 
 
 def list_known_nodes(history: TaskHistory, machine: Machine, since: float = 0) -> set[str]:

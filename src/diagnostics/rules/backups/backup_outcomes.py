@@ -228,6 +228,8 @@ def find_failed_outcomes(
     """
     for machine in machines:
         machine_logs = record.list_logs(machine)
+        if not any(log.results[machine.vm_id].error for log in machine_logs):
+            continue
         cutoff = min(since, record.find_last_good(machine).end_time) if with_unresolved else since
         for target in sorted({log.target for log in machine_logs}):
             results = record.list_results(machine, resolve_target(target))
