@@ -48,6 +48,23 @@ class GuestDisk(NamedTuple):
     volume: Volume
 
 
+class StorageDisks(NamedTuple):
+    """The known disks on a storage. With `is_complete`, no guest on its nodes is unread."""
+
+    storage: Storage
+    disks: list[GuestDisk]
+    is_complete: bool
+
+    @property
+    def sizeless(self) -> list[GuestDisk]:
+        """The size 0 means that a container's volume has no limit."""
+        return [disk for disk in self.disks if not disk.volume.size]
+
+    @property
+    def has_total(self) -> bool:
+        return bool(self.storage.type) and self.is_complete and not self.sizeless
+
+
 type DisksByStorage = dict[tuple[str, str], list[GuestDisk]]  # by the names of node and storage
 
 COVERAGE_NOTE = (
@@ -65,39 +82,46 @@ def fetch_storage_totals(selection: Selection) -> Details:
         return Details()
     if reader.fetch_error(CLUSTER_STORAGE):
         return Details(storage_totals=["No storage has a total: their list could not be read."])
+    entries = _fetch_storage_disks(selection, shown_nodes, filtered_nodes)
+    return Details(storage_totals=_explain_totals(reader, entries))
+
+
+def _fetch_storage_disks(
+    selection: Selection, shown_nodes: set[str], filtered_nodes: set[str]
+) -> list[StorageDisks]:
+    """Return the storages that may have disks, unless the filter hides a guest of their nodes."""
     disks_by_storage, incomplete_nodes = _fetch_disks(selection)
-    storages = _fetch_storages(reader, disks_by_storage)
-    falsely_shared = fetch_falsely_shared_names(reader)
-    lines = []
-    without_total = []
-    sizeless: list[GuestDisk] = []
-    for storage in storages:
+    entries = []
+    for storage in _fetch_storages(selection.reader, disks_by_storage):
         # HA can move a guest to a node that a shared storage excludes, and its disks stay there.
         nodes = shown_nodes | filtered_nodes if storage.shared else set(storage.nodes)
         disks = [*disks_by_storage[node, storage.storage] for node in nodes]
-        if nodes & filtered_nodes or not (disks or nodes & shown_nodes & incomplete_nodes):
-            continue
-        # The size 0 means that a container's volume has no limit.
-        without_size = [disk for disk in disks if not disk.volume.size]
-        sizeless += without_size
+        may_have_disks = disks or nodes & shown_nodes & incomplete_nodes
+        if may_have_disks and nodes.isdisjoint(filtered_nodes):
+            entries.append(StorageDisks(storage, disks, nodes.isdisjoint(incomplete_nodes)))
+    return entries
+
+
+def _explain_totals(reader: ClusterReader, entries: list[StorageDisks]) -> list[str]:
+    falsely_shared = fetch_falsely_shared_names(reader)
+    with_disks = [entry.storage for entry in entries if entry.disks]
+    lines = []
+    without_total = []
+    for entry in entries:
+        storage = entry.storage
         if storage.storage in falsely_shared:
             lines.append(_describe_falsely_shared(storage))
-        elif storage.type and not (without_size or nodes & incomplete_nodes):
-            neighbours = [
-                other
-                for other in storages
-                if disks_by_storage.get((storage.nodes[0], other.storage))
-                if other.nodes == storage.nodes and other is not storage
-            ]
-            sharing = _explain_sharing(reader, storage, neighbours)
-            lines.append(join_present(_describe_total(storage, disks), sharing, separator=" "))
-        elif disks or holds_guest_disks(storage):
+        elif entry.has_total:
+            sharing = _explain_sharing(reader, storage, with_disks)
+            lines.append(join_present(_describe_total(entry), sharing, separator=" "))
+        elif entry.disks or holds_guest_disks(storage):
             without_total.append(storage)
     if lines:
         lines.append(COVERAGE_NOTE)
     if without_total:
+        sizeless = [*entry.sizeless for entry in entries]
         lines.append(_describe_missing_totals(without_total, sizeless))
-    return Details(storage_totals=lines)
+    return lines
 
 
 def _fetch_disks(selection: Selection) -> tuple[DisksByStorage, set[str]]:
@@ -131,10 +155,11 @@ def _fetch_storages(reader: ClusterReader, disks_by_storage: DisksByStorage) -> 
     return [storage for storage in listed if storage.type != "lvm"] + unlisted
 
 
-def _explain_sharing(reader: ClusterReader, storage: Storage, others: list[Storage]) -> str:
-    """Name those of a node's `others` whose disks fill the same pool or file system."""
+def _explain_sharing(reader: ClusterReader, storage: Storage, storages: list[Storage]) -> str:
+    """Name the other `storages` whose disks fill the same pool or file system."""
     if storage.shared:
         return ""
+    others = [other for other in storages if other.nodes == storage.nodes and other is not storage]
     if storage.type == "lvmthin":
         sharers = fetch_storages_on_same_thin_pool(reader, storage, others)
     else:
@@ -165,8 +190,9 @@ def _describe_falsely_shared(storage: Storage) -> str:
     )
 
 
-def _describe_total(storage: Storage, disks: list[GuestDisk]) -> str:
-    volumes = (disk.volume for disk in disks)
+def _describe_total(entry: StorageDisks) -> str:
+    storage = entry.storage
+    volumes = (disk.volume for disk in entry.disks)
     copies_by_volume = group_by(volumes, lambda volume: volume.name)  # two guests can share one
     size = sum(max(copy.size or 0 for copy in copies) for copies in copies_by_volume.values())
     where = f"{'shared by' if storage.shared else 'on'} {join_truncated(sorted(storage.nodes))}"
