@@ -14,7 +14,7 @@ import math
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from ...models import Storage, share
+from ...models import ProxmoxError, Storage, share
 from ...text.times import DAY
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
@@ -28,6 +28,7 @@ RESIZE_FACTOR = 2  # a size that changes by more than this is unlikely to be the
 SAME_FIGURE_RATIO = 0.01  # of the smaller size; a node measures its storages in turn
 POOL_TYPES = ("zfspool", "zfs", "rbd", "cephfs")  # their size depends on what else fills the pool
 MIN_REGULAR_MOUNTS = 3  # in a week; two can be a failing disk that came back once
+MAX_AGE_IN_WEEKS_ROWS = 6 * DAY
 OVERDUE_MOUNT_FACTOR = 1.5  # of the longest interval between a disk's earlier mounts
 
 
@@ -105,13 +106,21 @@ def fetch_history(reader: ClusterReader, storage: Storage, timeframe: str = "wee
     ]
 
 
-def fetch_measurement_before(
-    reader: ClusterReader, storage: Storage, time: float, timeframe: str
-) -> Measurement | None:
-    """Return the last RRD row that ended by a time, unless it is empty or shows another disk."""
-    rows = reader.fetch_list(build_history_endpoint(storage, timeframe))
-    end = max((row["time"] for row in rows if row["time"] <= time), default=None)
-    return next((row for row in fetch_history(reader, storage, timeframe) if row.time == end), None)
+def fetch_history_before(
+    reader: ClusterReader, storage: Storage, time: float, duration: float, gap_label: str
+) -> History:
+    """Return the rows of a duration that ends with the last row with figures before a time.
+
+    The rows of another disk are left out. A failed request is a gap with the given label.
+    """
+    timeframe = "month" if time < reader.now - MAX_AGE_IN_WEEKS_ROWS else "week"
+    rows = reader.fetch(build_history_endpoint(storage, timeframe))
+    if isinstance(rows, ProxmoxError):
+        reader.gaps.add(gap_label, rows, storage.nodes[0])
+    times = (row.time for row in parse_history(rows, storage.total) if row.time <= time)
+    end = max(times, default=0)
+    history = fetch_history(reader, storage, timeframe)
+    return [row for row in history if end - duration < row.time <= end]
 
 
 def fetch_lost_disk(reader: ClusterReader, storage: Storage) -> LostDisk | None:

@@ -5,7 +5,7 @@ import pytest
 from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_response, set_row, set_storage
 from tests.support.periods import build_recorded_call, list_section
-from tests.support.storage_series import GIB, NOW, STATE, STEPS, set_history, set_month
+from tests.support.storage_series import GIB, NOW, STATE, STEPS, build_rows, set_history, set_month
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, forget_backups
 from tests.support.transcripts import run_scenario
 
@@ -259,6 +259,37 @@ def test_these_states_get_no_finding(run, state):
 )
 def test_another_backup_does_not_end_the_warning(run, other):
     assert list_findings(run(*NIGHTLY, other, *TOO_FULL)[0]) == [WARNING]
+
+
+def set_free_space(free_at, step=STEPS[0]):
+    """`free_at` maps the time since the start of last night's task to the free GiB."""
+    return set_history("usb", lambda age: (1000, 1000 - free_at(NOW - age - LAST_NIGHT)), step)
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_another_archive_just_before_the_task_does_not_hide_the_room(run, step):
+    space = set_free_space(lambda t: 212 if t > 0 else 100 if t > -2.5 * HOUR else 230, step)
+    assert list_findings(run(*NIGHTLY, *space)[0]) == [WARNING]
+
+
+def test_the_room_counts_before_the_task_and_not_before_the_archive(run):
+    backup = back_up(waited=2 * HOUR)
+    taken = set_free_space(lambda t: 230 if t <= 0 else 100 if t < 3 * HOUR else 212)
+    assert list_findings(run(add_job(), backup, *taken)[0]) == [WARNING]
+    freed_by_hook = set_free_space(lambda t: 450 if 0 < t < 3 * HOUR else 212)
+    assert not list_findings(run(add_job(), backup, *freed_by_hook)[0])
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_a_clean_up_twelve_hours_before_the_task_is_no_room(run, step):
+    space = set_free_space(lambda t: 450 if t % (12 * HOUR) < 2 * HOUR else 212, step)
+    assert not list_findings(run(*NIGHTLY, *space)[0])
+
+
+def test_the_last_row_with_figures_counts_if_the_node_was_off_before_the_task(run):
+    rows = build_rows(build_figures(212, 450, LAST_NIGHT), STEPS[0], 7)
+    rows = [{"time": r["time"]} if 0 <= LAST_NIGHT - r["time"] < 10 * HOUR else r for r in rows]
+    assert list_findings(run(*NIGHTLY, *TOO_FULL, set_response(WEEK_PATH, rows))[0]) == [WARNING]
 
 
 def test_an_old_run_is_compared_with_the_months_history(run):

@@ -3,8 +3,8 @@
 vzdump writes one guest's archive at a time, and prunes that guest's old ones afterwards. The need
 is therefore the largest archive, or the sum of those that are never pruned if that is more.
 
-The storage must have had room for the need when those archives were begun. Otherwise something else
-lets them fit, such as a script that frees space or mounts the disk, or a compressing file system.
+The storage must have had room for the need in the hours before those archives' tasks. Otherwise
+something else lets them fit, such as a hook that frees space or mounts the disk, or compression.
 
 Known limits:
 
@@ -24,14 +24,14 @@ from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.retention import probe_never_pruned
 from ....cluster.forecast.forecasts import FORECAST_MAX_USAGE_RATIO
 from ....cluster.history.stretches import REACH_BY_TIMEFRAME
-from ....cluster.storage.history import build_history_endpoint, fetch_measurement_before
+from ....cluster.storage.history import fetch_history_before
 from ....cluster.storage.shared_space import get_free_space
 from ....cluster.storage.storages import fetch_live_storage
 from ....cluster.tasks.logs import fetch_vzdump_logs
 from ....models import Storage
 from ....text.formatting import format_bytes, format_file_size, inflect, join_present, pluralize
 from ....text.names import format_storage_location
-from ....text.times import DAY, MINUTE
+from ....text.times import HOUR, MINUTE
 from ....transport.endpoint import NO_GAP
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_bool
@@ -42,7 +42,9 @@ MIN_USAGE_RATIO = 0.5
 NOTICE_FACTOR = 1.2  # of the need
 MAX_RESERVE_RATIO = 0.06  # of the size; by default, ext4 keeps a little over 5% for root
 SETTLING_TIME = 2 * MINUTE  # after a backup, until the figures show what it has pruned
-MAX_AGE_IN_WEEKS_ROWS = 6 * DAY
+# A single row can include another job's archive. Twelve hours would reach the previous clean-up of
+# a hook that runs twice a day.
+ROOM_PERIOD = 6 * HOUR
 GAP_LABEL = "whether the next backups fit"
 ADVICE = "Add or free space, but keep each machine's latest backup."
 
@@ -58,7 +60,7 @@ class Need(NamedTuple):
 
     @property
     def start_time(self) -> int:
-        return min(a.result.start_time or a.log.task.start_time for a in self.archives)
+        return min(archive.log.task.start_time for archive in self.archives)
 
 
 def check_next_backups(
@@ -187,11 +189,8 @@ def _has_failed_without_room(record: BackupRecord, backup_storage: BackupStorage
 
 
 def _probe_had_room(reader: ClusterReader, storage: Storage, need: Need) -> bool:
-    timeframe = "month" if need.start_time < reader.now - MAX_AGE_IN_WEEKS_ROWS else "week"
-    if error := reader.fetch_error(build_history_endpoint(storage, timeframe)):
-        reader.gaps.add(GAP_LABEL, error, storage.nodes[0])
-    before = fetch_measurement_before(reader, storage, need.start_time, timeframe)
-    return before is not None and before.free >= need.size
+    rows = fetch_history_before(reader, storage, need.start_time, ROOM_PERIOD, GAP_LABEL)
+    return any(row.free >= need.size for row in rows)
 
 
 def _choose_adjectives(record: BackupRecord, guests: list[Guest], need: Need) -> str:
