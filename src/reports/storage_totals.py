@@ -57,8 +57,12 @@ class StorageDisks(NamedTuple):
 
     @property
     def sizeless(self) -> list[GuestDisk]:
-        """The size 0 means that a container's volume has no limit."""
-        return [disk for disk in self.disks if not disk.volume.size]
+        """The size 0 means that a container's volume has no limit.
+
+        A pending change to a mount point can lack the size that its current value has.
+        """
+        with_size = {disk.volume.name for disk in self.disks if disk.volume.size}
+        return [disk for disk in self.disks if disk.volume.name not in with_size]
 
     @property
     def has_total(self) -> bool:

@@ -6,7 +6,7 @@ import pytest
 
 from src.reports.storage_totals import COVERAGE_NOTE
 from tests.support.faults import PVE3_OFFLINE
-from tests.support.overrides import NODES, set_machine, set_resource, set_response
+from tests.support.overrides import NODES, set_machine, set_resource, set_response, set_row
 from tests.support.periods import list_section
 
 GIB = 1 << 30
@@ -171,6 +171,20 @@ def test_a_pending_disk_counts_once_it_is_allocated(list_totals, path, row, size
     assert any(
         line.startswith(f"{THIN}{size} GiB") for line in list_totals(set_response(path, [row]))
     )
+
+
+@pytest.mark.parametrize(("volume", "has_total"), [("disk-1", True), ("disk-2", False)])
+def test_a_pending_mount_point_takes_its_size_from_another_row(list_totals, volume, has_total):
+    current = "thin:vm-310-disk-1,mp=/data,size=10G"
+    config = {"rootfs": "thin:vm-310-disk-0,size=8G", "mp0": current}
+    row = {"key": "mp0", "value": current, "pending": f"thin:vm-310-{volume},mp=/srv"}
+    lines = list_totals(
+        set_row("/nodes/pve2/lxc", "vmid", 310, status="running"),
+        set_response(f"{CONTAINER}?current=1", config),
+        set_response("/nodes/pve2/lxc/310/pending", [row]),
+    )
+    assert any(line.startswith(f"{THIN}22.0 GiB") for line in lines) is has_total
+    assert any(line.startswith(NO_TOTAL) for line in lines) is not has_total
 
 
 def test_unread_pending_changes_leave_a_total_out(list_totals):
