@@ -19,6 +19,7 @@ from ..storage.storages import (
     fetch_falsely_shared_names,
     fetch_merged_storages,
     fetch_node_storages,
+    fetch_unevenly_used_names,
     list_node_storages,
 )
 from ..tasks.backup_targets import DEFAULT_TARGET
@@ -49,10 +50,14 @@ type Guests = dict[tuple[int, str], Guest]  # by vm_id and storage
 
 
 class BackupStorage(NamedTuple):
-    """A shared storage, or a local one on one node, and the guests that jobs back up to it."""
+    """A shared storage, or a local one on one node, and the guests that jobs back up to it.
+
+    With `may_be_local`, it is marked as shared, but its figures may be those of one node's disk.
+    """
 
     storage: Storage
     guests: list[Guest]
+    may_be_local: bool
 
 
 def fetch_backup_storages(
@@ -67,12 +72,14 @@ def fetch_backup_storages(
     storages = _fetch_storages(reader, nodes, endpoint)
     _add_archives(guests, record, {storage.storage for storage in storages if storage.shared})
     guests_by_location = group_by(guests, lambda key: (guests[key].machine.node, key[1]))
+    unevenly_used = fetch_unevenly_used_names(reader)
     backup_storages = []
     for storage in storages:
         locations = set(list_node_storages([storage]))
         keys = sorted(key for place in locations for key in guests_by_location.get(place, ()))
         if any(guests[key].archives for key in keys):
-            backup_storages.append(BackupStorage(storage, [guests[key] for key in keys]))
+            may_be_local = storage.shared and storage.storage in unevenly_used
+            backup_storages.append(BackupStorage(storage, [guests[k] for k in keys], may_be_local))
     return backup_storages
 
 

@@ -41,6 +41,7 @@ GUEST_DISK_STORAGE = replace(NODE_STORAGE, path="nodes/{node}/storage?content=im
 EXHAUSTED_RATIO = 0.99
 EXHAUSTED_FREE_BYTES = 32 << 20
 SAME_SIZE_RATIO = 0.01  # the size of a share on ZFS changes between the nodes' reports
+SAME_USAGE_POINTS = 5
 
 
 def fetch_node_storages(
@@ -139,17 +140,35 @@ def fetch_shared_storage_names(reader: ClusterReader) -> set[str]:
 
 def fetch_falsely_shared_names(reader: ClusterReader) -> set[str]:
     """Return the directories that are marked as shared, although their nodes' sizes differ."""
+    names = set()
+    for name, copies in _fetch_shared_directories(reader).items():
+        sizes = [copy.total or 0 for copy in copies]
+        if not math.isclose(min(sizes), max(sizes), rel_tol=SAME_SIZE_RATIO):
+            names.add(name)
+    return names
+
+
+def fetch_unevenly_used_names(reader: ClusterReader) -> set[str]:
+    """Return the directories that are marked as shared, but are much fuller on one node.
+
+    They may be local disks, or a share that has changed between its nodes' reports.
+    """
+    names = set()
+    for name, copies in _fetch_shared_directories(reader).items():
+        percentages = [100 * copy.fullness for copy in copies]
+        if max(percentages) - min(percentages) > SAME_USAGE_POINTS:
+            names.add(name)
+    return names
+
+
+def _fetch_shared_directories(reader: ClusterReader) -> dict[str, list[Storage]]:
+    """Return each node's report of the directories that are marked as shared, by their name."""
     directories = (
         storage
         for storage in fetch_node_storages(reader, [])
         if storage.shared and storage.total and storage.type in DIRECTORY_TYPES
     )
-    names = set()
-    for name, copies in group_by(directories, lambda storage: storage.storage).items():
-        sizes = [copy.total or 0 for copy in copies]
-        if not math.isclose(min(sizes), max(sizes), rel_tol=SAME_SIZE_RATIO):
-            names.add(name)
-    return names
+    return group_by(directories, lambda storage: storage.storage)
 
 
 def fetch_storages_in_pool(reader: ClusterReader, node: str, name: str) -> list[tuple[str, str]]:

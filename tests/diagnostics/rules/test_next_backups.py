@@ -17,8 +17,9 @@ WEEK_PATH = "/nodes/pve/storage/usb/rrddata?timeframe=week"
 LOOKUP = {"tool": "list_machines", "name": "101"}
 WARNING = (
     'WARNING: The next backup of VM 101 (db) will probably not fit on storage "usb" on pve, unless '
-    "there is less data now: the last took 223.0 GiB, and 212.0 GiB is free. A new backup must fit "
-    "before old ones are pruned. Add or free space, but keep each machine's latest backup."
+    "space is freed first or there is less data now: the last took 223.0 GiB, and 212.0 GiB is "
+    "free. A new backup must fit before old ones are pruned. Add or free space, but keep each "
+    "machine's latest backup."
 )
 
 
@@ -206,8 +207,8 @@ def test_archives_that_are_never_pruned_add_up(run, overrides):
     (finding,) = list_findings(run(*overrides, *TOO_FULL)[0])
     assert finding.startswith(
         'WARNING: The next backups of 3 machines will probably not fit on storage "usb" on pve, '
-        "unless there is less data now: the last took 312.0 GiB together, and 212.0 GiB is free. "
-        "Proxmox does not prune these machines' old backups"
+        "unless space is freed first or there is less data now: the last took 312.0 GiB together, "
+        "and 212.0 GiB is free. Proxmox does not prune these machines' old backups"
     )
 
 
@@ -232,7 +233,11 @@ QUIET_STATES = {
         ),
     ],
     "just after a backup": [*NIGHTLY, *TOO_FULL, back_up({100: 100}, NOW - 150, id="100")],
-    "a backup had no room": [add_job(), back_up(_100=NO_ROOM), *TOO_FULL],
+    "its own backup had no room": [
+        *NIGHTLY,
+        back_up({101: 223}, NOW - HOUR, id="101", _101=NO_ROOM),
+        *TOO_FULL,
+    ],
     "a retention in the log": [add_job(), back_up({100: 150, 101: 160}), *TOO_FULL],
     "a retention on the storage": [add_job(), UNPRUNED, set_retention("keep-last=2"), *TOO_FULL],
     "a retention in another job": [add_job(), add_job(**PRUNING_JOB), UNPRUNED, *TOO_FULL],
@@ -308,7 +313,8 @@ def test_an_archive_from_before_the_history_hides_no_other(run):
 
 def test_the_largest_archive_counts_if_the_sum_never_had_room(run):
     backups = back_up({100: 200, 101: 223}, lines=())
-    assert list_findings(run(add_job(), backups, *leave_free(212, before=300))[0]) == [WARNING]
+    (finding,) = list_findings(run(add_job(), backups, *leave_free(212, before=300))[0])
+    assert finding.startswith(WARNING.partition(" A new backup")[0])
 
 
 def test_a_templates_backup_needs_room_too(run):
@@ -345,10 +351,55 @@ def test_list_storage_has_no_such_finding(run):
     assert not list_findings(run(*NIGHTLY, *TOO_FULL, tool="list_storage")[0])
 
 
-def test_a_directory_that_is_only_marked_as_shared_counts_for_each_node(run):
+def test_a_guest_keeps_its_finding_if_another_had_no_room(run):
+    assert list_findings(run(add_job(), back_up(_100=NO_ROOM), *TOO_FULL)[0]) == [WARNING]
+
+
+def test_a_lone_archive_without_a_retention_promises_no_pruning(run):
+    (finding,) = list_findings(run(add_job(vmid="101"), back_up(lines=()), *TOO_FULL)[0])
+    assert "212.0 GiB is free. Proxmox pruned no old backups in that run. Add" in finding
+
+
+@pytest.mark.parametrize(
+    ("used", "sentence"),
+    [
+        (
+            9,
+            "The storage uses only 9.0 GiB, so archives may have been moved, deleted or compressed",
+        ),
+        (292, "The storage uses only 292.0 GiB"),
+        (293, "Older backups can take further space."),
+    ],
+)
+def test_the_sizes_are_compared_with_a_much_lower_usage(run, used, sentence):
+    (line,) = list_sizes(run(*NIGHTLY, *leave_free(1000 - used))[0])
+    assert f" GiB free. {sentence}" in line
+
+
+def test_the_sizes_are_not_compared_with_the_usage_of_an_inactive_storage(run):
+    (line,) = list_sizes(run(*NIGHTLY, set_storage("usb", active=0, total=0, used=0, avail=0))[0])
+    assert "uses only" not in line
+
+
+def mark_as_shared(total, used):
+    """Let a second node report the storage with these figures in GiB."""
     other = {"type": "storage", "storage": "usb", "node": "pve2", "plugintype": "dir", "shared": 1}
-    other |= {"status": "available", "maxdisk": 2000 * GIB, "disk": GIB}
+    other |= {"status": "available", "maxdisk": total * GIB, "disk": used * GIB}
     paths = ("/cluster/resources", "/cluster/resources?type=storage")
     copies = [set_row(path, "id", "storage/pve2/usb", **other) for path in paths]
-    answer, _ = run(*NIGHTLY, *TOO_FULL, set_storage("usb", shared=1), *copies)
-    assert list_findings(answer) == [WARNING]
+    return set_storage("usb", shared=1), *copies
+
+
+def test_a_directory_that_is_only_marked_as_shared_counts_for_each_node(run):
+    assert list_findings(run(*NIGHTLY, *TOO_FULL, *mark_as_shared(2000, 1))[0]) == [WARNING]
+
+
+@pytest.mark.parametrize(("other_used", "count"), [(300, 0), (737, 0), (739, 1)])
+def test_a_shared_directory_gets_a_finding_only_if_its_usages_agree(run, other_used, count):
+    answer, _ = run(*NIGHTLY, *TOO_FULL, *mark_as_shared(1000, other_used))
+    assert len(list_findings(answer)) == count
+
+
+def test_the_sizes_are_not_compared_with_what_may_be_one_nodes_usage(run):
+    (line,) = list_sizes(run(*NIGHTLY, *leave_free(800), *mark_as_shared(1000, 125))[0])
+    assert "uses only" not in line

@@ -9,7 +9,7 @@ something else lets them fit, such as a hook that frees space or mounts the disk
 Known limits:
 
 - A list of machines knows only their own backups. It can lack the overview's finding on a sum, or
-  on a reserve of over 6%, and can have a finding although another guest's backup had no room.
+  on a reserve of over 6%.
 - Before it reports a finding, such a list asks one node for the status of its backup storages.
 - The history is cached for an hour, and reaches back a month. Older archives do not count.
 - A script that frees space hours before each run can cause a false finding.
@@ -46,6 +46,7 @@ SETTLING_TIME = 2 * MINUTE  # after a backup, until the figures show what it has
 # a hook that runs twice a day.
 ROOM_PERIOD = 6 * HOUR
 GAP_LABEL = "whether the next backups fit"
+CONDITION = "unless space is freed first or there is less data now"
 ADVICE = "Add or free space, but keep each machine's latest backup."
 
 
@@ -71,17 +72,18 @@ def check_next_backups(
         record.reader.api.submit(_check_storage, record, backup_storage)
         for backup_storage in backup_storages
         if MIN_USAGE_RATIO <= backup_storage.storage.fullness < FORECAST_MAX_USAGE_RATIO
+        if not backup_storage.may_be_local
     ]
     return filter(None, (worker.result() for worker in workers))
 
 
 def _check_storage(record: BackupRecord, backup_storage: BackupStorage) -> Finding | None:
     reader = record.reader
-    storage, guests = backup_storage
-    needs = [need for need in _fetch_needs(reader, backup_storage) if _may_not_fit(storage, need)]
+    storage = backup_storage.storage
+    failed_ids = _find_ids_without_room(record, backup_storage)  # these have a warning already
+    guests = [guest for guest in backup_storage.guests if guest.machine.vm_id not in failed_ids]
+    needs = [need for need in _fetch_needs(reader, storage, guests) if _may_not_fit(storage, need)]
     if not needs or _probe_in_use(record, storage):
-        return None
-    if _has_failed_without_room(record, backup_storage):
         return None
     need = next((need for need in needs if _probe_had_room(reader, storage, need)), None)
     if not need:
@@ -105,9 +107,8 @@ def _choose_archive(guest: Guest) -> Archive:
     return next((a for a in guest.archives if a.log.is_scheduled), guest.archives[0])
 
 
-def _fetch_needs(reader: ClusterReader, backup_storage: BackupStorage) -> list[Need]:
+def _fetch_needs(reader: ClusterReader, storage: Storage, guests: list[Guest]) -> list[Need]:
     """Return the largest archive, preceded by the unpruned ones if their sum is more."""
-    storage, guests = backup_storage
     chosen = [(guest, _choose_archive(guest)) for guest in guests if guest.archives]
     start_of_history = reader.now - REACH_BY_TIMEFRAME["month"]
     chosen = [(guest, a) for guest, a in chosen if Need([a]).start_time > start_of_history]
@@ -179,13 +180,14 @@ def _probe_in_use(record: BackupRecord, storage: Storage) -> bool:
     return any(storage_by_task.get(task, "") in ("", storage.storage) for task in tasks)
 
 
-def _has_failed_without_room(record: BackupRecord, backup_storage: BackupStorage) -> bool:
-    storage, guests = backup_storage
-    machines = [guest.machine for guest in guests]
-    return any(
-        log.storage == storage.storage and (storage.shared or log.task.node in storage.nodes)
-        for _, log in find_failures_without_room(record, machines)
-    )
+def _find_ids_without_room(record: BackupRecord, backup_storage: BackupStorage) -> set[int]:
+    storage = backup_storage.storage
+    machines = [guest.machine for guest in backup_storage.guests]
+    return {
+        machine.vm_id
+        for machine, log in find_failures_without_room(record, machines)
+        if log.storage == storage.storage and (storage.shared or log.task.node in storage.nodes)
+    }
 
 
 def _probe_had_room(reader: ClusterReader, storage: Storage, need: Need) -> bool:
@@ -214,7 +216,7 @@ def _describe_need(storage: Storage, need: Need, severity: Severity, last: str) 
         last += inflect(archives, " one", " ones")
     place = format_storage_location(storage)
     if severity is Severity.WARNING:
-        verdict = f"will probably not fit on {place}, unless there is less data now"
+        verdict = f"will probably not fit on {place}, {CONDITION}"
         free = "less than that"
     else:
         verdict = f"may not fit on {place}"
@@ -233,7 +235,9 @@ def _describe_reserve(storage: Storage, need: Need) -> str:
 
 def _describe_pruning(guests: list[Guest], need: Need) -> str:
     if len(need.archives) == 1:
-        return "A new backup must fit before old ones are pruned."
+        if need.archives[0].result.had_retention:
+            return "A new backup must fit before old ones are pruned."
+        return "Proxmox pruned no old backups in that run."
     protected_ids = {a.machine.vm_id for a in need.archives if a.result.is_protected}
     if any(len(guest.jobs) > 1 and guest.machine.vm_id in protected_ids for guest in guests):
         return "Proxmox does not prune these backups."  # those of another job may be pruned
