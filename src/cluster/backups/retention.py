@@ -87,6 +87,16 @@ def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJob
     return not (reader.fetch_error(STORAGE_CONFIGS) or _removes_backups(retention))
 
 
+def fetch_kept_count(reader: ClusterReader, job: BackupJobRow, storage: str) -> int:
+    """Return how many backups of a guest a job keeps in the end, or 0 if no limit is known."""
+    if parse_bool(job.get("protected")):
+        return 0
+    retention = _parse_job_retention(job) or _parse_retention(
+        _fetch_storage_config(reader, storage)
+    )
+    return sum(retention.values()) if _removes_backups(retention) else 0
+
+
 def _removes_backups(retention: Retention) -> bool:
     return bool(retention) and "all" not in retention
 

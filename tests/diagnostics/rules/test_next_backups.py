@@ -1,57 +1,36 @@
 """Test the sizes of backups, and the finding that the next ones will not fit."""
 
+from functools import partial
+
 import pytest
 
+from tests.support.backup_space import (
+    LAST_NIGHT,
+    LOOKUP,
+    NO_ROOM,
+    PROTECTION,
+    RETENTION,
+    WEEK_PATH,
+    add_job,
+    back_up,
+    build_figures,
+    call_host,
+    leave_free,
+    mark_as_shared,
+    set_retention,
+)
 from tests.support.faults import delay_response
-from tests.support.overrides import set_machine, set_response, set_row, set_storage
-from tests.support.periods import build_recorded_call, list_section
-from tests.support.storage_series import GIB, NOW, STATE, STEPS, build_rows, set_history, set_month
-from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, forget_backups
-from tests.support.transcripts import run_scenario
+from tests.support.overrides import set_machine, set_response, set_storage
+from tests.support.periods import list_section
+from tests.support.storage_series import GIB, NOW, STEPS, build_rows, set_history, set_month
+from tests.support.tasks import DAY, HOUR, add_backup_task
 
-LAST_NIGHT = NOW - 8 * HOUR
-RETENTION = "INFO: prune older backups with retention: keep-last=2"
-PROTECTION = "INFO: marking backup as protected"
-NO_ROOM = "zstd: error 70 : Write error : cannot write block : No space left on device\nfailed"
-WEEK_PATH = "/nodes/pve/storage/usb/rrddata?timeframe=week"
-LOOKUP = {"tool": "list_machines", "name": "101"}
 WARNING = (
     'WARNING: The next backup of VM 101 (db) will probably not fit on storage "usb" on pve, unless '
     "space is freed first or there is less data now: the last took 223.0 GiB, and 212.0 GiB is "
     "free. A new backup must fit before old ones are pruned. Add or free space, but keep each "
     "machine's latest backup."
 )
-
-
-def add_job(due=LAST_NIGHT, storage="usb", vmid="100,101,200", **options):
-    job = add_backup_job(due, storage=storage, vmid=vmid, **options)
-    return lambda recorded: (job(recorded), remove_added_storage_rows(recorded))
-
-
-def remove_added_storage_rows(recorded):
-    rows = recorded["before"]["/cluster/resources"]["data"]
-    rows[:] = [row for row in rows if row.get("node") != "pve1"]
-
-
-def back_up(sizes=None, time=LAST_NIGHT, storage="usb", lines=(RETENTION,), **options):
-    """Add a backup task. `sizes` are in GiB by machine ID, and None logs no size."""
-    sizes = sizes or {100: 100, 101: 223, 200: 2}
-    steps = {
-        vm_id: [f"INFO: archive file size: {size:.2f}GB", *lines]
-        for vm_id, size in sizes.items()
-        if size
-    }
-    command = " ".join(map(str, sizes)) + (f" --storage {storage}" if storage else "")
-    return add_backup_task(time, *sizes, node="pve", options=command, steps=steps, **options)
-
-
-def leave_free(free, before=450, since=LAST_NIGHT, name="usb", **options):
-    """Give a storage of 1,000 GiB its free space now, and that before a time."""
-    return set_history(name, build_figures(free, before, since), **options)
-
-
-def build_figures(free, before, since):
-    return lambda age: (1000, 1000 - (before if NOW - age <= since else free))
 
 
 def list_findings(answer):
@@ -69,12 +48,7 @@ UNPRUNED = back_up({100: 150, 101: 160, 200: 2}, lines=())
 
 @pytest.fixture
 def run(monkeypatch):
-    def run(*overrides, tool="list_infrastructure", **arguments):
-        call = build_recorded_call(STATE, -1, forget_backups, *overrides, tool=tool, **arguments)
-        answer, replay = run_scenario(call, monkeypatch)
-        return answer, replay.source_by_path.keys()
-
-    return run
+    return partial(call_host, monkeypatch)
 
 
 def test_the_overview_has_the_sizes_and_the_free_space(run):
@@ -184,10 +158,6 @@ def test_a_scheduled_archive_wins_over_a_later_manual_one(run):
 
 def test_a_manual_archive_counts_if_there_is_no_other(run):
     assert list_findings(run(add_job(), back_up(by="user"), *TOO_FULL)[0]) == [WARNING]
-
-
-def set_retention(retention):
-    return set_row("/storage", "storage", "usb", **{"prune-backups": retention})
 
 
 @pytest.mark.parametrize(
@@ -379,15 +349,6 @@ def test_the_sizes_are_compared_with_a_much_lower_usage(run, used, sentence):
 def test_the_sizes_are_not_compared_with_the_usage_of_an_inactive_storage(run):
     (line,) = list_sizes(run(*NIGHTLY, set_storage("usb", active=0, total=0, used=0, avail=0))[0])
     assert "uses only" not in line
-
-
-def mark_as_shared(total, used):
-    """Let a second node report the storage with these figures in GiB."""
-    other = {"type": "storage", "storage": "usb", "node": "pve2", "plugintype": "dir", "shared": 1}
-    other |= {"status": "available", "maxdisk": total * GIB, "disk": used * GIB}
-    paths = ("/cluster/resources", "/cluster/resources?type=storage")
-    copies = [set_row(path, "id", "storage/pve2/usb", **other) for path in paths]
-    return set_storage("usb", shared=1), *copies
 
 
 def test_a_directory_that_is_only_marked_as_shared_counts_for_each_node(run):

@@ -39,11 +39,11 @@ from .backup_outcomes import (
     may_have_later_backup,
 )
 from .backup_sizes import check_backup_sizes
+from .backup_space import check_backup_space
 from .empty_backups import check_empty_backups
 from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
-from .next_backups import check_next_backups
 from .notifications import check_notifications
 from .running_backups import check_running_backups
 from .unscheduled_backups import check_unscheduled_backups
@@ -101,7 +101,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     )
     if context.is_cluster_wide:
         yield from check_backup_sizes(record, storages)
-    yield from check_next_backups(record, storages)
+    yield from check_backup_space(context, record, storages)
 
 
 def _check_last_backups(

@@ -1,4 +1,4 @@
-"""Report the storages that have less room than their next backups need.
+"""Report a storage that has less room than its next backups need.
 
 vzdump writes one guest's archive at a time, and prunes that guest's old ones afterwards. The need
 is therefore the largest archive, or the sum of those that are never pruned if that is more.
@@ -15,14 +15,12 @@ Known limits:
 - A script that frees space hours before each run can cause a false finding.
 """
 
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
 from ....cluster.backups.archives import Archive, BackupStorage, Guest, probe_all_later_logs
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.retention import probe_never_pruned
-from ....cluster.forecast.forecasts import FORECAST_MAX_USAGE_RATIO
 from ....cluster.history.stretches import REACH_BY_TIMEFRAME
 from ....cluster.storage.history import fetch_history_before
 from ....cluster.storage.shared_space import get_free_space
@@ -64,26 +62,15 @@ class Need(NamedTuple):
         return min(archive.log.task.start_time for archive in self.archives)
 
 
-def check_next_backups(
-    record: BackupRecord, backup_storages: list[BackupStorage]
-) -> Iterator[Finding]:
-    """Each storage has its own thread, so that the requests to hung nodes do not add up."""
-    workers = [
-        record.reader.api.submit(_check_storage, record, backup_storage)
-        for backup_storage in backup_storages
-        if MIN_USAGE_RATIO <= backup_storage.storage.fullness < FORECAST_MAX_USAGE_RATIO
-        if not backup_storage.may_be_local
-    ]
-    return filter(None, (worker.result() for worker in workers))
-
-
-def _check_storage(record: BackupRecord, backup_storage: BackupStorage) -> Finding | None:
+def check_next_backups(record: BackupRecord, backup_storage: BackupStorage) -> Finding | None:
     reader = record.reader
     storage = backup_storage.storage
+    if storage.fullness < MIN_USAGE_RATIO:
+        return None
     failed_ids = _find_ids_without_room(record, backup_storage)  # these have a warning already
     guests = [guest for guest in backup_storage.guests if guest.machine.vm_id not in failed_ids]
     needs = [need for need in _fetch_needs(reader, storage, guests) if _may_not_fit(storage, need)]
-    if not needs or _probe_in_use(record, storage):
+    if not needs or probe_in_use(record, storage):
         return None
     need = next((need for need in needs if _probe_had_room(reader, storage, need)), None)
     if not need:
@@ -102,6 +89,22 @@ def _check_storage(record: BackupRecord, backup_storage: BackupStorage) -> Findi
     return Finding(severity, join_present(*sentences, separator=" "))
 
 
+def probe_next_backups_fit(record: BackupRecord, backup_storage: BackupStorage) -> bool:
+    """Whether the last backups had room, and the free space covers the need."""
+    if _find_ids_without_room(record, backup_storage):
+        return False
+    storage = backup_storage.storage
+    needs = _fetch_needs(record.reader, storage, backup_storage.guests)
+    return all(need.size <= get_free_space(storage) for need in needs)
+
+
+def choose_archives(reader: ClusterReader, guests: list[Guest]) -> list[tuple[Guest, Archive]]:
+    """Return the archive that predicts each guest's next one, unless it predates the history."""
+    start_of_history = reader.now - REACH_BY_TIMEFRAME["month"]
+    chosen = ((guest, _choose_archive(guest)) for guest in guests if guest.archives)
+    return [(guest, a) for guest, a in chosen if a.log.task.start_time > start_of_history]
+
+
 def _choose_archive(guest: Guest) -> Archive:
     """Prefer a scheduled archive, because a manual one can have another compression."""
     return next((a for a in guest.archives if a.log.is_scheduled), guest.archives[0])
@@ -109,9 +112,7 @@ def _choose_archive(guest: Guest) -> Archive:
 
 def _fetch_needs(reader: ClusterReader, storage: Storage, guests: list[Guest]) -> list[Need]:
     """Return the largest archive, preceded by the unpruned ones if their sum is more."""
-    chosen = [(guest, _choose_archive(guest)) for guest in guests if guest.archives]
-    start_of_history = reader.now - REACH_BY_TIMEFRAME["month"]
-    chosen = [(guest, a) for guest, a in chosen if Need([a]).start_time > start_of_history]
+    chosen = choose_archives(reader, guests)
     if not chosen:
         return []
     largest = Need([max((archive for _, archive in chosen), key=lambda archive: archive.size)])
@@ -169,7 +170,7 @@ def _needs_reserve(storage: Storage, need: Need) -> bool:
     return storage.available < need.size <= get_free_space(storage)
 
 
-def _probe_in_use(record: BackupRecord, storage: Storage) -> bool:
+def probe_in_use(record: BackupRecord, storage: Storage) -> bool:
     """Whether a backup may be writing to a storage, or has only just ended."""
     reader = record.reader
     tasks = record.history.list_tasks_active_since(reader.now - SETTLING_TIME, ["vzdump"])
