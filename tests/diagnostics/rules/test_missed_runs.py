@@ -8,17 +8,29 @@ import pytest
 
 from tests.support.backup_nights import (
     LAST_NIGHT,
+    PREVIOUS_BACKUPS,
+    PVE1_MACHINES,
+    PVE2_BACKUP,
+    STORAGE_DOWN_ERROR,
     add_failed_backup,
     add_running_backup,
     backup_scenario,
     build_backup_recording,
 )
+from tests.support.events import START, forget_tasks_before
 from tests.support.faults import STANDALONE
 from tests.support.mcp_client import call_tool
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import list_section, replay_state
 from tests.support.replay import Replay
-from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job, add_backup_task
+from tests.support.tasks import (
+    DAY,
+    HOUR,
+    SCHEDULE_PATH,
+    TASK_LIST_PATH,
+    add_backup_job,
+    add_backup_task,
+)
 from tests.support.transcripts import run_scenario
 
 HA_STATUS = "/cluster/ha/status/current"
@@ -291,3 +303,69 @@ def test_a_job_with_a_dumpdir_does_not_need_the_default_storage(ask_about_dumpdi
         set_response("/storage", [{"storage": "local", "type": "dir", "disable": 1}])(recorded)
 
     assert "cannot run" not in ask_about_dumpdir_job(DUMPDIR_RUN, disable_local).text
+
+
+FAILED_ON_PVE1 = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR)
+MOVED_BY_HA = set_machine("qemu/100", node="pve2")
+
+
+@pytest.fixture
+def warn_about_stopped_guest(ask_in_the_morning):
+    """HA has kept VM 100 stopped for longer than its node remembers."""
+
+    def warn_about_stopped_guest(*overrides, **call):
+        answer = ask_in_the_morning(
+            *PREVIOUS_BACKUPS,
+            set_machine("qemu/100", status="stopped", hastate="stopped"),
+            forget_tasks_before(LAST_NIGHT - 5 * DAY - START),
+            *overrides,
+            **call or {"tool": "list_infrastructure"},
+        )
+        return [line for line in list_warnings(answer) if "VM 100" in line]
+
+    return warn_about_stopped_guest
+
+
+@pytest.mark.parametrize("call", [{}, {"name": "100"}], ids=str)
+@pytest.mark.parametrize("moves", [[], [MOVED_BY_HA]], ids=["stayed", "moved"])
+def test_a_guest_on_an_unknown_node_gets_the_error_of_the_failed_run(
+    warn_about_stopped_guest, moves, call
+):
+    (warning,) = warn_about_stopped_guest(FAILED_ON_PVE1, PVE2_BACKUP, *moves, **call)
+    assert STORAGE_DOWN_ERROR in warning
+    assert "missed" not in warning
+
+
+def test_a_guest_is_not_blamed_if_an_unread_node_may_have_backed_it_up(warn_about_stopped_guest):
+    unread = set_response(TASK_LIST_PATH.format("pve2"), None, 500)
+    assert not warn_about_stopped_guest(FAILED_ON_PVE1, unread)
+
+
+def test_the_failed_run_on_its_present_node_is_preferred(warn_about_stopped_guest):
+    other = add_failed_backup(LAST_NIGHT + 1, "received interrupt", node="pve2")
+    (warning,) = warn_about_stopped_guest(FAILED_ON_PVE1, other)
+    assert STORAGE_DOWN_ERROR in warning
+
+
+@pytest.mark.parametrize(
+    "run_on_pve1",
+    [add_backup_task(LAST_NIGHT, *PVE1_MACHINES[1:]), add_running_backup(LAST_NIGHT, 101)],
+    ids=["finished", "running"],
+)
+def test_a_guest_that_ha_has_moved_past_both_runs_keeps_its_warning(
+    warn_about_stopped_guest, run_on_pve1
+):
+    (warning,) = warn_about_stopped_guest(run_on_pve1, PVE2_BACKUP, MOVED_BY_HA)
+    assert "that run was missed" in warning
+
+
+@pytest.mark.parametrize(
+    "state",
+    [add_running_backup(LAST_NIGHT), set_response(TASK_LIST_PATH.format("pve1"), None, 500)],
+    ids=["still running", "unread"],
+)
+def test_another_nodes_error_does_not_stand_in_for_an_unknown_result(
+    warn_about_stopped_guest, state
+):
+    other = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR, node="pve2")
+    assert STORAGE_DOWN_ERROR not in " ".join(warn_about_stopped_guest(other, state))

@@ -22,7 +22,7 @@ from ....cluster.backups.backups import (
 )
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
-from ....cluster.history.lifetimes import get_lifetime, was_on_node_at
+from ....cluster.history.lifetimes import existed_at, find_node_at, get_lifetime, was_on_node_at
 from ....cluster.tasks.backup_targets import (
     DEFAULT_TARGET,
     LOCAL_TARGET,
@@ -140,7 +140,7 @@ def _find_unfinished_run(
     """Return the log of the job's latest run if that run has not backed up the machine.
 
     Only a run that failed or may still be running counts. The machine must have been on the run's
-    node at that time.
+    node at that time, except that a failed run also counts if the machine's node then is unknown.
     """
     if last.end_time >= job.last_due:
         return None
@@ -158,6 +158,31 @@ def _find_unfinished_run(
     for log in logs:
         if _is_overrunning(history, log, job, machine) and not _was_behind(job, last, log):
             return log
+    return _find_failed_run_on_possible_node(record, job, machine, last)
+
+
+def _find_failed_run_on_possible_node(
+    record: BackupRecord, job: BackupJob, machine: Machine, last: BackupResult
+) -> BackupLog | None:
+    """Return the job's latest run if it failed while the machine's node was unknown.
+
+    The task on the machine's present node decides. Without one, another node's task counts for a
+    machine of HA, which moves a stopped machine without a task. None counts if an unread task may
+    have backed the machine up.
+    """
+    history = record.history
+    runs = [log for log in record.logs if _is_unfinished_run(log, job, machine)]
+    on_own_node = [log for log in runs if log.task.node == machine.node]
+    for log in on_own_node or (runs if machine.managed else []):
+        time = log.task.start_time
+        if (
+            log.error
+            and not find_node_at(history, machine, time)
+            and existed_at(history, machine, time, last.end_time)
+            and not _probe_run_of_other_job(history, log, job, record.logs)
+        ):
+            other_runs = fetch_runs_of_other_jobs(history, job)
+            return log if record.probe_complete_since(machine, job.last_due, other_runs) else None
     return None
 
 
