@@ -207,7 +207,8 @@ def fetch_merged_storages(
 ) -> list[Storage]:
     """Return each shared storage once, and each local storage once per node.
 
-    In a shared storage's `nodes` list, the nodes where the storage is active come first.
+    In a shared storage's `nodes` list, the nodes where the storage is active come first. The
+    figures are those of the first node.
     """
     storages = fetch_node_storages(reader, nodes, endpoint)
     storages.sort(key=lambda storage: (storage.storage, storage.nodes))
@@ -215,7 +216,20 @@ def fetch_merged_storages(
     merged = []
     for group in groups.values():
         group.sort(key=lambda storage: (storage.active is not True, not storage.total))
+        _put_full_copy_first(group)
         inactive_on = [s.nodes[0] for s in group if s.active is False and group[0].active]
         all_nodes = [storage.nodes[0] for storage in group]
         merged.append(replace(group[0], nodes=all_nodes, inactive_on=inactive_on))
     return merged
+
+
+def _put_full_copy_first(copies: list[Storage]) -> None:
+    """A directory that is marked as shared can be each node's own, and be full on only one.
+
+    It stays one storage, because the reports of a real share differ too. A figure from
+    /cluster/resources can be minutes old, so it does not replace a live one.
+    """
+    comparable = (copy for copy in copies if copy.active == copies[0].active)
+    fullest = max(comparable, key=lambda copy: copy.fullness)
+    if fullest.is_full and fullest.type in DIRECTORY_TYPES:
+        copies.sort(key=lambda copy: copy is not fullest)
