@@ -9,8 +9,9 @@ its next one on another node.
 """
 
 import math
+import re
 from collections.abc import Collection, Container, Iterable
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from operator import attrgetter
 
 from ...models import Machine
@@ -39,6 +40,8 @@ from .runs import fetch_runs_of_other_jobs
 # Each search, for one machine and storage, fetches growing batches that add up to 30 logs per node:
 # an hourly job for other machines leaves 24 logs between two runs of a nightly job.
 LOG_BATCH_SIZES = (2, 4, 8, 16)
+# The status of a task whose hook has failed or is missing (`run_hook_script` in VZDump.pm)
+JOB_HOOK_ERROR = re.compile(r"command '.+ job-|Error: The hook script ")
 
 type Searches = dict[tuple[int, Target], list[Task]]  # the unread tasks, by vm_id and target
 
@@ -121,6 +124,10 @@ def fetch_backup_logs(
     required |= _list_failures(logs, tasks_by_vm_id)  # each is reported with the last good backup
     searches = {(vm_id, target): tasks_by_vm_id[vm_id] for vm_id, target in required}
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=False)
+    nodes = frozenset(history.indexes) - _list_slow_nodes(logs)
+    failed = (machine for machine in machines if machine.vm_id in history.failed_ids)
+    tasks = [*_list_tasks_since_failed_hook(history, machine, nodes) for machine in failed]
+    logs |= fetch_vzdump_logs(history.reader, tasks)
     return _filter_and_sort(history, logs, machines)
 
 
@@ -146,6 +153,18 @@ def fetch_logs_of_last_results(
     }
     logs = _fetch_in_batches(history, searches, due, logs, stops_at_failure=True)
     return _filter_and_sort(history, logs, machines)
+
+
+def _list_tasks_since_failed_hook(
+    history: TaskHistory, machine: Machine, nodes: frozenset[str]
+) -> list[Task]:
+    """Return a machine's own backup tasks since one failed in its hook, within the last day.
+
+    A good backup ends the search, but supersedes that failure only if it ran the same hook.
+    """
+    tasks = _list_own_tasks(history, machine, nodes)[-sum(LOG_BATCH_SIZES) :]
+    recent = (task for task in tasks if task.end_time > history.reader.now - DAY)
+    return list(dropwhile(lambda task: not JOB_HOOK_ERROR.match(str(task.status)), recent))
 
 
 def _list_failures(logs: dict[Task, BackupLog], vm_ids: Container[int]) -> set[tuple[int, Target]]:

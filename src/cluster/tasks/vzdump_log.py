@@ -163,7 +163,7 @@ class BackupLog(NamedTuple):
     @property
     def script(self) -> str:
         """The command's hook script. Without one, that of /etc/vzdump.conf runs."""
-        return _find_first(SCRIPT_OPTION, [self.command])
+        return _find_first(SCRIPT_OPTION, [self.command]).strip("'")
 
     @property
     def has_thaw_error(self) -> bool:

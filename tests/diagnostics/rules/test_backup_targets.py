@@ -13,6 +13,7 @@ from tests.support.backup_nights import (
     call_this_morning,
 )
 from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.periods import list_section
 from tests.support.replay import record_requests
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 
@@ -175,6 +176,64 @@ def test_only_a_task_with_the_same_guests_supersedes_a_failed_hook(call, later_i
         add_backup_task(LAST_NIGHT + HOUR, *later_ids, options=options),
     )
     assert sum("job-end" in warning for warning in list_warnings(answer)) == count
+
+
+SCRIPT = "/usr/local/bin/hook.sh"
+
+
+def fail_in_hook(phase, script=SCRIPT):
+    """Add a job of one guest, whose task fails in a hook. Without `script`, vzdump.conf sets it."""
+    error = HOOK_ERROR.replace("job-end", phase)
+    options = "100 --storage nas" + (f" --script {script}" if script else "")
+    job = add_backup_job(LAST_NIGHT, vmid="100", **{"script": script} if script else {})
+    if phase == "job-init":
+        return job, add_failed_backup(LAST_NIGHT, error, id="100")
+    reached = [100] if phase == "job-end" else []
+    failure = {"status": error, "end": (f"TASK ERROR: {error}",)}
+    return job, add_backup_task(LAST_NIGHT, *reached, options=options, id="100", **failure)
+
+
+def back_up_now(hours, options=""):
+    options = f"100 --storage nas {options}"
+    return add_backup_task(LAST_NIGHT + hours * HOUR, 100, options=options, by="user", id="100")
+
+
+@pytest.mark.parametrize("phase", ["job-init", "job-start", "job-end"])
+@pytest.mark.parametrize(
+    ("later", "count"),
+    [
+        ([], 1),
+        ([back_up_now(1)], 1),
+        ([back_up_now(1), back_up_now(2), back_up_now(3)], 1),
+        ([back_up_now(1, "--script /root/other.sh")], 1),
+        ([back_up_now(1, f"--script {SCRIPT}")], 0),
+        ([back_up_now(1, f"--script {SCRIPT}"), back_up_now(2), back_up_now(3)], 0),
+    ],
+    ids=["nothing", "Backup now", "three times", "another script", "Run now", "Run now first"],
+)
+def test_only_the_same_script_supersedes_the_failed_hook_of_one_guest(call, phase, later, count):
+    for arguments in ({}, LOOKUP):
+        answer = call(*fail_in_hook(phase), *later, **arguments)
+        assert sum(phase in line for line in list_section(answer, "Problems")) == count
+
+
+@pytest.mark.parametrize("phase", ["job-init", "job-start", "job-end"])
+def test_any_backup_runs_the_hook_of_vzdump_conf(call, phase):
+    assert not list_warnings(call(*fail_in_hook(phase, script=""), back_up_now(1)))
+
+
+def test_manual_backups_do_not_supersede_a_missing_hook_script(call):
+    error = f"Error: The hook script '{SCRIPT}' does not exist."
+    job = add_backup_job(LAST_NIGHT, vmid="100", script=SCRIPT)
+    failure = add_failed_backup(LAST_NIGHT, error, id="100")
+    (warning,) = list_warnings(call(job, failure, back_up_now(1), back_up_now(2)))
+    assert error in warning
+
+
+def test_a_job_with_a_hook_supersedes_a_stopped_backup_without_one(call):
+    log = "INFO: starting new backup job: vzdump 100 --storage nas"
+    stopped = add_failed_backup(LAST_NIGHT, "received interrupt", log, id="100")
+    assert not list_warnings(call(stopped, back_up_now(1, f"--script {SCRIPT}")))
 
 
 def test_an_unread_log_is_not_blamed_on_an_offline_node(call):

@@ -36,6 +36,7 @@ from ....cluster.tasks.task_lists import TaskHistory
 from ....cluster.tasks.vzdump_log import BackupLog, BackupResult
 from ....models import Machine
 from ....text.times import DAY, HOUR
+from ....transport.reader import ClusterReader
 from ...explanations.backup_targets import format_target
 
 # A job's own task excuses the runs that it holds up, until it has outlasted both of these.
@@ -316,25 +317,43 @@ def find_failed_task_logs(
 
     Such a failure is not specific to one machine. Examples are a failed hook script and an
     unreachable storage. A later task on the node supersedes it if that has the same target and
-    machines, as far as the failed task has logged them. So do later tasks with the same hook
-    script that have together reached all of its `machines`.
+    machines, as far as the failed task has logged them, and the same hook script if that failed.
+    So do later tasks with the same script that have together reached all of its `machines`.
     """
     failed = []
-    later_tasks: set[tuple[object, ...]] = set()
+    later_scripts: dict[tuple[object, ...], set[str]] = {}
     for position, log in enumerate(record.logs):
         keys: list[tuple[object, ...]] = [(log.task.node, log.task.id)]
         for target in reversed(log.targets):
             keys.append((*keys[0], target))
             if log.command:
                 keys.append((*keys[0], target, parse_selection(log)))
-        # A single machine's task without a target is left to `find_failed_outcomes`.
-        is_current = keys[-1] not in later_tasks and (log.targets or not log.task.id)
+        scripts = later_scripts.get(keys[-1], set())
+        if failed_script := _fetch_failed_script(record.reader, log):
+            is_current = failed_script not in scripts
+        else:  # a single machine's task without a target is left to `find_failed_outcomes`
+            is_current = not scripts and bool(log.targets or not log.task.id)
         is_recent_failure = log.error and log.task.end_time > since
         is_open = is_recent_failure and is_current
         if is_open and not _was_repeated(record.history, log, machines, record.logs[:position]):
             failed.append(log)
-        later_tasks.update(keys)
+        for key in keys:
+            later_scripts.setdefault(key, set()).add(failed_script or log.script)
     return failed[::-1]
+
+
+def _fetch_failed_script(reader: ClusterReader, log: BackupLog) -> str:
+    """Return the hook script that a task's error names, unless it is that of /etc/vzdump.conf.
+
+    The phase job-init runs before vzdump logs its command, so only a job can then supply the path.
+    """
+    if not log.error:
+        return ""
+    jobs = fetch_enabled_jobs(reader)
+    scripts = [log.script] if log.command else [job.get("script", "") for job in jobs]
+    return max(
+        (script for script in scripts if script in str(log.task.status)), key=len, default=""
+    )
 
 
 def _was_repeated(
