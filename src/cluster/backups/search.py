@@ -15,6 +15,7 @@ from itertools import dropwhile, takewhile
 from operator import attrgetter
 
 from ...models import Machine
+from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
@@ -279,17 +280,16 @@ def _advance_searches(
     """
     slow_nodes = _list_slow_nodes(logs)
     remaining = {}
-    for (vm_id, target), tasks in searches.items():
-        if not tasks:
-            continue
-        batch = batches[vm_id, target]
-        results = get_backup_results([logs[task] for task in batch], vm_id, target)
-        wanted = results[0] if results and stops_at_failure else find_last_good_backup(results)
-        remaining[vm_id, target] = [
-            task
-            for task in tasks[len(batch) :]
-            if task.end_time >= wanted.end_time and task.node not in slow_nodes
-        ]
+    for keys in group_by(searches, lambda key: id(searches[key])).values():  # most share a list
+        tasks, batch = searches[keys[0]], batches[keys[0]]
+        batch_logs = [logs[task] for task in batch]
+        unread = [task for task in tasks[len(batch) :] if task.node not in slow_nodes]
+        last_end = max((task.end_time for task in unread), default=-1)
+        for vm_id, target in keys:
+            results = get_backup_results(batch_logs, vm_id, target)
+            wanted = results[0] if results and stops_at_failure else find_last_good_backup(results)
+            if last_end >= wanted.end_time:
+                remaining[vm_id, target] = [t for t in unread if t.end_time >= wanted.end_time]
     return remaining
 
 
