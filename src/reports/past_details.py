@@ -1,22 +1,16 @@
 """Fetch the details about a machine's past: its last stop, failed start and backup."""
 
-import math
 from collections import defaultdict
 
 from ..cluster.backups.backups import (
     NO_BACKUP,
     fetch_backup_jobs,
     find_due_backups,
-    find_last_good_backup,
-    get_backup_results,
     probe_no_enabled_job,
 )
+from ..cluster.backups.record import fetch_backup_record
 from ..cluster.backups.retention import fetch_retentions
-from ..cluster.backups.search import (
-    fetch_backup_logs,
-    find_start_of_backup_record,
-    list_backup_tasks,
-)
+from ..cluster.backups.search import list_backup_tasks_since
 from ..cluster.guests.machines import ignore_backup_processes
 from ..cluster.guests.unwanted_stops import fetch_lasting_stops, fetch_unwanted_stops
 from ..cluster.history.boots import probe_booting
@@ -135,19 +129,19 @@ def fetch_backup_details(selection: Selection) -> Details:
     history = selection.history
     machines = selection.shown
     due = find_due_backups(fetch_backup_jobs(selection.reader, selection.without_templates))
-    logs = fetch_backup_logs(history, machines, due, on_any_storage=True)
+    record = fetch_backup_record(history, machines, due, on_any_storage=True)
     times = selection.reader.fetch_time_formatter()
     # `check_backup_jobs` then has one notice for all machines.
     lacks_jobs = bool(selection.without_templates) and probe_no_enabled_job(selection.reader)
-    unread = {log.task for log in logs if log.fetch_error}
+    unread = {log.task for log in record.logs if log.fetch_error}
     names_by_note: dict[str, list[str]] = defaultdict(list)
     for machine in machines:
-        results = get_backup_results(logs, machine.vm_id)
-        good = find_last_good_backup(results)
+        results = record.list_results(machine)
+        good = record.find_last_good(machine)
         latest = results[0] if results else NO_BACKUP
-        known_since = find_start_of_backup_record(history, logs, machine, good.end_time)
+        known_since = record.fetch_start(machine, good.end_time)
         if good.is_good and known_since == 0:
-            log = next(log for log in logs if log.results.get(machine.vm_id) is good)
+            log = record.find_log(machine, good)
             details.update(
                 machine,
                 last_backup=good.archive_time,
@@ -183,8 +177,7 @@ def _describe_missing_backups(
     """Say why the backups since a time are unknown. `unread` has the tasks whose logs failed."""
     if history.is_hidden:
         return "the token cannot see the tasks"
-    later = (task for task in list_backup_tasks(history, machine) if task.overlaps(since, math.inf))
-    if not unread.isdisjoint(later):
+    if not unread.isdisjoint(list_backup_tasks_since(history, machine, since)):
         return "a backup's log could not be read"
     if nodes := sorted({machine.node, *history.reader.nodes} - history.indexes.keys()):
         return f"the tasks of {join_truncated(nodes)} are unavailable"

@@ -19,22 +19,19 @@ from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ..history.lifetimes import get_lifetime, owns_backup
+from ..history.lifetimes import owns_backup
 from ..history.runs import list_backup_jobs
 from ..tasks.backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, Target
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
-from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog
 from .backups import (
     ANY_TARGET,
-    BACKUP_JOBS,
     BackupJob,
     DueBackups,
     find_last_good_backup,
     get_backup_results,
-    job_includes_machine,
 )
 from .runs import fetch_runs_of_other_jobs
 
@@ -304,51 +301,3 @@ def _filter_log_to_machines(
         if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
     }
     return log._replace(results=results)
-
-
-def find_start_of_backup_record(
-    history: TaskHistory,
-    logs: list[BackupLog],
-    machine: Machine,
-    since: float,
-    unrelated: Container[Task] = (),
-) -> float | None:
-    """Return the time from which `logs` include every backup of a machine.
-
-    Returns 0 if they include every backup after `since`, and None if one may be missing because a
-    request failed. The logs of `unrelated` tasks are not needed.
-    """
-    lifetime = get_lifetime(history, machine)
-    since = max(since, lifetime.start)
-    # A machine leaves a node with a migration task there, but may arrive without one.
-    # HA recovers it with only a start task, and moves it without any task while it is stopped.
-    moves = (Operation.MIGRATE, Operation.START) if machine.managed else (Operation.MIGRATE,)
-    may_have_left = any(
-        task.operation in moves and task.end_time > since for task in lifetime.tasks
-    )
-    may_have_left |= not get_backup_results(logs, machine.vm_id)
-    nodes = list_known_nodes(history, machine, since)
-    may_be_anywhere = machine.managed and not machine.runs
-    if (may_be_anywhere or may_have_left) and _probe_in_any_job(history.reader, machine):
-        nodes.update(
-            node
-            for node in history.reader.nodes
-            if may_be_anywhere or history.find_start_of_record([node]) > since
-        )
-    if history.is_hidden or not nodes <= history.indexes.keys():
-        return None
-    logs_by_task = {log.task: log for log in logs}
-    start = history.find_start_of_record(nodes)
-    # This runs for each machine and task, so it avoids the cost of calling `Task.overlaps`.
-    for task in list_backup_tasks(history, machine):
-        if 0 < task.end_time < since or task in unrelated:
-            continue
-        if task not in logs_by_task:  # the search ended before it got this far
-            start = max(start, task.end_time)
-        elif logs_by_task[task].fetch_error:
-            return None
-    return start if start > since else 0
-
-
-def _probe_in_any_job(reader: ClusterReader, machine: Machine) -> bool:
-    return any(job_includes_machine(row, machine) for row in reader.fetch_list(BACKUP_JOBS))
