@@ -180,6 +180,10 @@ def _identify_steps(steps: list[Entry]) -> set[tuple[Hashable, bool]]:
     return {(step.subject, step.type in START_TYPES) for step in steps}
 
 
+def _has_good_result(entry: Entry) -> bool:
+    return bool(entry.backup and any(result.is_good for result in entry.backup.results.values()))
+
+
 def _build_action_key(entry: Entry) -> Hashable:
     """Return a key that is equal for the same action by the same actor with the same outcome."""
     task = entry.task
@@ -222,8 +226,8 @@ def _build_action_key(entry: Entry) -> Hashable:
         bool(entry.request),
         error and normalize_error(error, entry.vm_id or entry.failed_vm_id),
         entry.has_thaw_error,
-        # A line gives the machines' results only if each of its backups has some.
-        entry.failed and bool(entry.backup and entry.backup.results),
+        # A line gives results only if each of its backups has some, so it could hide a good one.
+        entry.failed and _has_good_result(entry),
         parent and (parent.type, parent.user, parent.node),
         parent and parent.boot and parent.boot.may_hide_crash,
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
