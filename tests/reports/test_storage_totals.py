@@ -156,6 +156,14 @@ def test_without_the_list_of_storages_none_is_named(list_totals):
 
 
 PENDING = "/nodes/pve2/qemu/300/pending"
+CONTAINER_PENDING = "/nodes/pve2/lxc/310/pending"
+ROOT_DISK = {"rootfs": "thin:vm-310-disk-0,size=8G"}
+
+
+def run_container(config):
+    """Only a running guest's pending changes are requested."""
+    running = set_row("/nodes/pve2/lxc", "vmid", 310, status="running")
+    return running, set_response(f"{CONTAINER}?current=1", config)
 
 
 @pytest.mark.parametrize(
@@ -163,26 +171,21 @@ PENDING = "/nodes/pve2/qemu/300/pending"
     [
         (PENDING, {"key": "sata0", "pending": "thin:vm-300-disk-1,size=700G"}, "712.0"),
         (PENDING, {"key": "scsi0", "pending": "thin:vm-300-disk-0,ssd=1,size=4G"}, "12.0"),
-        ("/nodes/pve2/lxc/310/pending", {"key": "mp0", "pending": "thin:8,mp=/srv"}, "12.0"),
+        (CONTAINER_PENDING, {"key": "mp0", "pending": "thin:8,mp=/srv"}, "12.0"),
     ],
     ids=["a new disk", "a changed disk", "not allocated yet"],
 )
 def test_a_pending_disk_counts_once_it_is_allocated(list_totals, path, row, size):
-    assert any(
-        line.startswith(f"{THIN}{size} GiB") for line in list_totals(set_response(path, [row]))
-    )
+    lines = list_totals(*run_container(ROOT_DISK), set_response(path, [row]))
+    assert any(line.startswith(f"{THIN}{size} GiB") for line in lines)
 
 
 @pytest.mark.parametrize(("volume", "has_total"), [("disk-1", True), ("disk-2", False)])
 def test_a_pending_mount_point_takes_its_size_from_another_row(list_totals, volume, has_total):
     current = "thin:vm-310-disk-1,mp=/data,size=10G"
-    config = {"rootfs": "thin:vm-310-disk-0,size=8G", "mp0": current}
     row = {"key": "mp0", "value": current, "pending": f"thin:vm-310-{volume},mp=/srv"}
-    lines = list_totals(
-        set_row("/nodes/pve2/lxc", "vmid", 310, status="running"),
-        set_response(f"{CONTAINER}?current=1", config),
-        set_response("/nodes/pve2/lxc/310/pending", [row]),
-    )
+    container = run_container(ROOT_DISK | {"mp0": current})
+    lines = list_totals(*container, set_response(CONTAINER_PENDING, [row]))
     assert any(line.startswith(f"{THIN}22.0 GiB") for line in lines) is has_total
     assert any(line.startswith(NO_TOTAL) for line in lines) is not has_total
 
