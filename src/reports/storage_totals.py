@@ -4,6 +4,9 @@ Only a guest's configuration has the sizes of all its disks. A total therefore n
 configuration of every guest on a local storage's node, or in a shared storage's cluster. Two
 storages on one thin pool or ZFS pool each have their own total, which names the other. A volume
 of two guests counts once. For hidden guests, see `can_audit_all_guests`.
+
+Known limit: a stopped container's configuration shows a pending mount point in place of the current
+one, and so can lack its size. Proxmox applies such a change at each stop, unless the node crashes.
 """
 
 from collections import defaultdict
@@ -11,7 +14,11 @@ from typing import NamedTuple
 
 from ..cluster.guests.config import fetch_configs
 from ..cluster.guests.machines import CREATION_LOCKS, probe_sees_all_guests
-from ..cluster.guests.pending_changes import build_pending_changes_endpoint, list_pending_disks
+from ..cluster.guests.pending_changes import (
+    EXISTING_VOLUME,
+    build_pending_changes_endpoint,
+    list_pending_disks,
+)
 from ..cluster.guests.volumes import Volume
 from ..cluster.storage.shared_space import (
     fetch_storages_in_same_space,
@@ -143,7 +150,8 @@ def _fetch_disks(selection: Selection) -> tuple[DisksByStorage, set[str]]:
         if not is_known or machine.lock in CREATION_LOCKS:
             incomplete_nodes.add(machine.node)
         for volume in [*(config.disks if config else ()), *list_pending_disks(parse_rows(pending))]:
-            disks_by_storage[machine.node, volume.storage].append(GuestDisk(machine, volume))
+            if EXISTING_VOLUME.fullmatch(volume.name):
+                disks_by_storage[machine.node, volume.storage].append(GuestDisk(machine, volume))
     return disks_by_storage, incomplete_nodes
 
 

@@ -190,6 +190,11 @@ def test_a_pending_mount_point_takes_its_size_from_another_row(list_totals, volu
     assert any(line.startswith(NO_TOTAL) for line in lines) is not has_total
 
 
+def test_a_stopped_containers_unallocated_mount_point_does_not_count(list_totals):
+    lines = list_totals(set_response(CONTAINER, ROOT_DISK | {"mp0": "thin:8,mp=/srv"}))
+    assert f"{THIN}12.0 GiB, which is 75% of its 16.0 GiB." in lines
+
+
 def test_unread_pending_changes_leave_a_total_out(list_totals):
     lines = list_totals(set_response(PENDING, None, 500))
     assert not any(line.startswith(THIN) for line in lines)

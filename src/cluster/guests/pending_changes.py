@@ -31,9 +31,8 @@ def parse_config_of_next_start(pending_rows: list[Row]) -> GuestConfig:
 
 
 def list_pending_disks(pending_rows: list[Row]) -> list[Volume]:
-    """Return the disks that are allocated already, but will be attached only at the next start."""
-    disks = parse_config_of_next_start([row for row in pending_rows if "pending" in row]).disks
-    return [disk for disk in disks if EXISTING_VOLUME.fullmatch(disk.name)]
+    """Return the disks that the next start will attach or change. Some may not exist yet."""
+    return parse_config_of_next_start([row for row in pending_rows if "pending" in row]).disks
 
 
 def list_disks_of_next_start(config: GuestConfig, pending_rows: list[Row]) -> list[Device]:
