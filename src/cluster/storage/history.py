@@ -15,7 +15,7 @@ from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from ...models import ProxmoxError, Storage, share
-from ...text.times import DAY
+from ...text.times import DAY, WEEK
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
@@ -29,6 +29,7 @@ SAME_FIGURE_RATIO = 0.01  # of the smaller size; a node measures its storages in
 POOL_TYPES = ("zfspool", "zfs", "rbd", "cephfs")  # their size depends on what else fills the pool
 MIN_REGULAR_MOUNTS = 3  # in a week; two can be a failing disk that came back once
 MAX_AGE_IN_WEEKS_ROWS = 6 * DAY
+MAX_MISSING_DURATION = DAY  # at a period's start, so that the week's rows suffice for a nightly job
 OVERDUE_MOUNT_FACTOR = 1.5  # of the longest interval between a disk's earlier mounts
 
 
@@ -113,7 +114,9 @@ def fetch_history_before(
 
     The rows of another disk are left out. A failed request is a gap with the given label.
     """
-    timeframe = "month" if time < reader.now - MAX_AGE_IN_WEEKS_ROWS else "week"
+    age = reader.now - time
+    is_in_week = age <= MAX_AGE_IN_WEEKS_ROWS and age + duration <= WEEK + MAX_MISSING_DURATION
+    timeframe = "week" if is_in_week else "month"
     rows = reader.fetch(build_history_endpoint(storage, timeframe))
     if isinstance(rows, ProxmoxError):
         reader.gaps.add(gap_label, rows, storage.nodes[0])

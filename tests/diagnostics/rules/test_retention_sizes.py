@@ -103,6 +103,20 @@ def test_an_old_run_is_compared_with_the_week_before_it(run):
     assert list_notices(run(job, back_up(SIZES, due), *history)[0]) == [NOTICE]
 
 
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize(("used_before", "expected"), [(300, []), (200, [NOTICE])])
+def test_the_whole_week_counts_before_a_run_of_some_days_ago(run, step, used_before, expected):
+    due = NOW - 5 * DAY
+
+    def figures_at(age):
+        """A script may have freed space three days before the run."""
+        return 1000, 300 if age < 5 * DAY else 200 if age < 8 * DAY else used_before
+
+    job = add_job(due, every=14 * DAY, **TWO_WEEKS)
+    history = *set_history("usb", figures_at, step), set_month("usb", figures_at, step)
+    assert list_notices(run(job, back_up(SIZES, due), *history)[0]) == expected
+
+
 def put_on_root_disk(name):
     figures = {"disk": 300 * GIB, "maxdisk": 1000 * GIB}
     return *leave_free(700, before=800, name=name), set_row("/nodes", "node", "pve", **figures)
