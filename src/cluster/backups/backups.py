@@ -14,7 +14,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
-from ..history.lifetimes import was_on_node_at
+from ..history.lifetimes import existed_at, find_node_at
 from ..tasks.backup_targets import (
     DEFAULT_TARGET,
     UNKNOWN_TARGET,
@@ -199,15 +199,21 @@ def _parse_command(command: str) -> BackupJobRow:
 
 
 def probe_backup_covered(
-    history: TaskHistory, task: Task, log: BackupLog | None, machine: Machine
+    history: TaskHistory,
+    task: Task,
+    log: BackupLog | None,
+    machine: Machine,
+    default_node: str = "",
 ) -> bool:
     """Whether a backup task that has no result for a machine was meant to back it up.
 
     If the task did not log its command line, the jobs for its storage decide, or else all jobs.
+    `default_node` is assumed if the machine's node at the time is unknown.
     """
     if task.id:
         return task.vm_id == machine.vm_id
-    if not was_on_node_at(history, machine, task.node, task.start_time):
+    node = find_node_at(history, machine, task.start_time) or default_node
+    if node != task.node or not existed_at(history, machine, task.start_time):
         return False
     if log and log.command:
         return command_includes_machine(log, machine)

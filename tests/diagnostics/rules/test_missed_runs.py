@@ -307,17 +307,18 @@ def test_a_job_with_a_dumpdir_does_not_need_the_default_storage(ask_about_dumpdi
 
 FAILED_ON_PVE1 = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR)
 MOVED_BY_HA = set_machine("qemu/100", node="pve2")
+LONG_STOPPED = (  # HA has kept VM 100 stopped for longer than its node remembers
+    *PREVIOUS_BACKUPS,
+    set_machine("qemu/100", status="stopped", hastate="stopped"),
+    forget_tasks_before(LAST_NIGHT - 5 * DAY - START),
+)
 
 
 @pytest.fixture
 def warn_about_stopped_guest(ask_in_the_morning):
-    """HA has kept VM 100 stopped for longer than its node remembers."""
-
     def warn_about_stopped_guest(*overrides, **call):
         answer = ask_in_the_morning(
-            *PREVIOUS_BACKUPS,
-            set_machine("qemu/100", status="stopped", hastate="stopped"),
-            forget_tasks_before(LAST_NIGHT - 5 * DAY - START),
+            *LONG_STOPPED,
             *overrides,
             **call or {"tool": "list_infrastructure"},
         )
@@ -339,6 +340,24 @@ def test_a_guest_on_an_unknown_node_gets_the_error_of_the_failed_run(
 def test_a_guest_is_not_blamed_if_an_unread_node_may_have_backed_it_up(warn_about_stopped_guest):
     unread = set_response(TASK_LIST_PATH.format("pve2"), None, 500)
     assert not warn_about_stopped_guest(FAILED_ON_PVE1, unread)
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        set_row("/nodes", "node", "pve2", status="offline"),
+        forget_tasks_before(LAST_NIGHT + HOUR - START, "pve2"),
+        set_response(TASK_LIST_PATH.format("pve2"), None, 500),
+    ],
+    ids=["offline", "forgotten", "unread"],
+)
+def test_a_lookup_has_its_nodes_failed_run_if_another_nodes_run_is_unknown(
+    ask_in_the_morning, state
+):
+    answer = ask_in_the_morning(*LONG_STOPPED, FAILED_ON_PVE1, state, name="100")
+    (warning,) = list_warnings(answer)
+    assert 'A backup task to storage "nas" failed on pve1' in warning
+    assert STORAGE_DOWN_ERROR in warning
 
 
 def test_the_failed_run_on_its_present_node_is_preferred(warn_about_stopped_guest):

@@ -137,7 +137,7 @@ def _check_last_backups(
 
 def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
     return context.is_cluster_wide or any(
-        probe_backup_covered(context.fetch_history(), log.task, log, machine)
+        probe_backup_covered(context.fetch_history(), log.task, log, machine, machine.node)
         for machine in context.fetch_machines()
     )
 
