@@ -19,7 +19,7 @@ from ...text.formatting import group_by
 from ...text.times import DAY
 from ...transport.errors import is_timeout
 from ...transport.reader import ClusterReader
-from ..history.lifetimes import owns_backup
+from ..history.lifetimes import may_be_former_machine, owns_backup
 from ..history.runs import list_backup_jobs
 from ..tasks.backup_targets import DEFAULT_TARGET, LOCAL_AS_DEFAULT, Target
 from ..tasks.logs import fetch_vzdump_logs
@@ -202,17 +202,13 @@ def _fetch_in_batches(
 def _filter_and_sort(
     history: TaskHistory, logs: dict[Task, BackupLog], machines: Collection[Machine]
 ) -> list[BackupLog]:
-    machines_by_id = {machine.vm_id: machine for machine in machines}
     # Jobs that are due together start in the same second, but vzdump's lock runs them in turn.
     newest_first = sorted(
         logs.values(),
         key=lambda log: (log.task.start_time, log.task.is_running, log.task.end_time),
         reverse=True,
     )
-    return [
-        _filter_log_to_machines(log, machines_by_id, history)
-        for log in _merge_local_with_default(newest_first)
-    ]
+    return _filter_to_machines(history, _merge_local_with_default(newest_first), machines)
 
 
 def _merge_local_with_default(logs: list[BackupLog]) -> list[BackupLog]:
@@ -290,14 +286,30 @@ def _advance_searches(
     return remaining
 
 
-def _filter_log_to_machines(
-    log: BackupLog, machines: dict[int, Machine], history: TaskHistory
-) -> BackupLog:
-    """Return a copy of a backup log that has only the results of the given machines."""
-    # A result may belong to a deleted machine that had the same ID.
-    results = {
-        vm_id: result
-        for vm_id, result in log.results.items()
-        if vm_id in machines and owns_backup(history, machines[vm_id], result.name, result.end_time)
-    }
-    return log._replace(results=results)
+def _filter_to_machines(
+    history: TaskHistory, logs: list[BackupLog], machines: Collection[Machine]
+) -> list[BackupLog]:
+    """Return copies of the logs, newest first, that have only the results of the given machines.
+
+    A result may belong to a deleted machine that had the same ID. A backup that fails early logs no
+    name, so if missing tasks may hide a reuse of the ID, an earlier backup must name the machine.
+    """
+    machines_by_id = {machine.vm_id: machine for machine in machines}
+    named_ids = set()
+    filtered = []
+    for log in reversed(logs):
+        results = {}
+        for vm_id, result in log.results.items():
+            machine = machines_by_id.get(vm_id)
+            if not (machine and owns_backup(history, machine, result.name, result.end_time)):
+                continue
+            if result.name:
+                named_ids.add(vm_id)
+            if (
+                result.is_good
+                or vm_id in named_ids
+                or not may_be_former_machine(history, machine, log.task.node, result.end_time)
+            ):
+                results[vm_id] = result
+        filtered.append(log._replace(results=results))
+    return filtered[::-1]

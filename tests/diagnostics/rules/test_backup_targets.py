@@ -15,7 +15,7 @@ from tests.support.backup_nights import (
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import list_section
 from tests.support.replay import record_requests
-from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
+from tests.support.tasks import DAY, HOUR, TASK_LIST_PATH, add_backup_job, add_backup_task
 
 ON_LOCAL = "INFO: creating vzdump archive '/var/lib/vz/dump/vzdump-qemu-100.vma.zst'"
 ON_SERVER = "INFO: creating Proxmox Backup Server archive 'vm/100/2026-12-17T20:00:00Z'"
@@ -234,6 +234,22 @@ def test_a_job_with_a_hook_supersedes_a_stopped_backup_without_one(call):
     log = "INFO: starting new backup job: vzdump 100 --storage nas"
     stopped = add_failed_backup(LAST_NIGHT, "received interrupt", log, id="100")
     assert not list_warnings(call(stopped, back_up_now(1, f"--script {SCRIPT}")))
+
+
+@pytest.mark.parametrize(
+    ("earlier_name", "is_unread", "is_blamed"),
+    [("other", True, False), ("", True, False), ("db", True, True), ("", False, True)],
+)
+def test_a_failure_without_a_name_may_be_that_of_an_earlier_machine_on_another_node(
+    call, earlier_name, is_unread, is_blamed
+):
+    unread = [set_response(TASK_LIST_PATH.format("pve1"), None, 500)] if is_unread else []
+    state = (
+        add_backup_task(PREVIOUS_NIGHT, 100, node="pve2", name=earlier_name, id="100"),
+        add_backup_task(LAST_NIGHT, 100, node="pve2", id="100", _100="VM is locked (clone)"),
+    )
+    problems = list_section(call(*state, *unread, **LOOKUP), "Problems")
+    assert any("Backup of VM 100 (db)" in problem for problem in problems) is is_blamed
 
 
 def test_an_unread_log_is_not_blamed_on_an_offline_node(call):
