@@ -31,6 +31,6 @@ def compute_version() -> str:
         return metadata.version("mcp-proxmox")
     requirements = [SOURCE_DIR.parent / "requirements.txt", SOURCE_DIR / "constraints.txt"]
     files = [*requirements, *sorted(SOURCE_DIR.rglob("*.py"))]
-    # Text mode normalises line endings, so the checksum is the same on Windows.
-    contents = "".join(file.read_text("utf-8") for file in files)
-    return f"{RELEASE}+{crc32(contents.encode())}"
+    # Without carriage returns, the checksum is the same on Windows.
+    contents = b"".join(file.read_bytes() for file in files).replace(b"\r", b"")
+    return f"{RELEASE}+{crc32(contents)}"

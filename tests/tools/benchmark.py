@@ -54,6 +54,7 @@ SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {"since": "12h"}),
     (16, 400, "list_infrastructure", {"since": "24h"}),
     (16, 100, "list_machines", {"since": "24h"}),
+    (16, 400, "list_machines", {"name": "app-0016", "since": "24h"}),  # with the usage table
     (16, 100, "list_machines", {"details": "true"}),
     (4, 100, "list_machines", {"details": "true"}),
 )
