@@ -19,6 +19,7 @@ from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....cluster.tasks.vzdump_log import LOCK_ERROR, BackupLog
+from ....models import Machine
 from ....text.formatting import group_by, inflect, join_truncated, pluralize
 from ....text.names import format_names_or_count
 from ....text.sanitize import quote
@@ -137,9 +138,14 @@ def _check_last_backups(
 
 def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
     return context.is_cluster_wide or any(
-        probe_backup_covered(context.fetch_history(), log.task, log, machine, machine.node)
+        probe_backup_covered(context.fetch_history(), log.task, log, machine, _assume_node(machine))
         for machine in context.fetch_machines()
     )
+
+
+def _assume_node(machine: Machine) -> str:
+    """A stopped guest of HA has no tasks to place it. A running one may have just arrived."""
+    return machine.node if machine.managed and not machine.runs else ""
 
 
 def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
