@@ -71,10 +71,17 @@ def fetch_running_share(
 
 def may_include_backups(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
     """Whether some data may be from the backups of a VM that was off, which start its QEMU."""
-    was_off = summary.running_seconds < summary.measured_seconds or machine.runs_only_for_backup
-    if machine.type != "qemu" or not was_off:
+    has_no_stopped_rows = summary.running_seconds >= summary.measured_seconds
+    may_have_run = any(
+        summary.span.overlap(run.start, run.end) for run in fetch_runs(history, machine)
+    )
+    if machine.type != "qemu" or (has_no_stopped_rows and may_have_run):
         return False
-    return bool(list_backup_jobs(history, machine.node) or get_lifetime(history, machine).backups)
+    lifetime = get_lifetime(history, machine)
+    nodes = {machine.node, *(task.node for task in lifetime.tasks)}
+    has_all_tasks = nodes <= history.indexes.keys()
+    has_backups = lifetime.backups or any(list_backup_jobs(history, node) for node in nodes)
+    return bool(has_backups) or not has_all_tasks
 
 
 def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:

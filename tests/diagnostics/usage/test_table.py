@@ -29,7 +29,7 @@ from tests.support.rrd import (
     stopped_episode,
 )
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.tasks import forget_backups
+from tests.support.tasks import TASK_LIST_PATH, add_backup_task, add_shutdown_task, forget_backups
 from tests.support.transcripts import run_scenario
 
 TITLE = "Usage over time"
@@ -131,6 +131,34 @@ def test_the_data_of_a_vm_that_was_off_may_be_from_backups(ask, path, was_off, h
     overrides = [set_usage(path, "week", *episodes), *([] if has_backups else [forget_backups])]
     answer = ask(*overrides, tool="list_machines", name=path.rpartition("/")[2], since="6d")
     assert list_section(answer, TITLE)[0].endswith(ending)
+
+
+def test_a_period_within_the_backup_of_a_stopped_vm_is_not_called_a_run(ask):
+    stop = add_shutdown_task(100, "qemu", "pve1", NOW - 5 * DAY)
+    stopped = set_machine("qemu/100", status="stopped", uptime=0)
+    usage = set_usage(VM, "day")
+    answer = ask(stop, stopped, usage, tool="list_machines", name="100", since="2h", until="1h")
+    assert list_section(answer, TITLE)[0].endswith("backed up while off")
+
+
+def test_a_backup_is_not_ruled_out_without_the_nodes_tasks(ask):
+    usage = set_usage(VM, "week", stopped_episode(NOW - 3 * DAY, NOW - DAY))
+    unread = set_response(TASK_LIST_PATH.format("pve1"), None, 500)
+    answer = ask(usage, forget_backups, unread, tool="list_machines", name="100", since="6d")
+    assert list_section(answer, TITLE)[0].endswith("backed up while off")
+
+
+@pytest.mark.parametrize("was_on_that_node", [True, False])
+def test_the_backups_of_a_vms_earlier_node_count(ask, was_on_that_node):
+    overrides = [
+        set_usage(VM, "week", stopped_episode(NOW - 3 * DAY, NOW - DAY)),
+        forget_backups,
+        add_backup_task(NOW - 2 * DAY, 100, node="pve2"),
+    ]
+    if was_on_that_node:
+        overrides.append(add_shutdown_task(100, "qemu", "pve2", NOW - 3 * DAY))
+    answer = ask(*overrides, tool="list_machines", name="100", since="6d")
+    assert list_section(answer, TITLE)[0].endswith("backed up while off") == was_on_that_node
 
 
 @pytest.mark.parametrize(
