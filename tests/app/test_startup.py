@@ -92,6 +92,18 @@ def test_the_client_is_imported_after_the_tool_list_and_the_unused_sdk_never(
     assert tools == [tool.model_dump(by_alias=True, exclude_none=True) for tool in expected]
 
 
+def test_the_garbage_collector_runs_again_while_the_server_serves(configured):
+    script = """
+from src.app.startup import import_sdk
+import_sdk()
+import gc
+from src.server import main, mcp
+mcp.run = lambda: print(gc.isenabled(), flush=True)
+main()
+"""
+    assert check_output([sys.executable, "-c", script], cwd=ROOT, text=True) == "True\n"
+
+
 def test_ten_first_calls_work_at_once(configured, sample_cluster):
     with Server(COMMAND) as process:
         process.request("tools/list")
