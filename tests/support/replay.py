@@ -5,7 +5,8 @@ always gives exactly the same answer.
 """
 
 import re
-from concurrent.futures import ALL_COMPLETED, Future
+from collections.abc import Callable
+from concurrent.futures import ALL_COMPLETED
 from enum import Enum
 from functools import cache
 from pathlib import Path
@@ -88,28 +89,13 @@ class Clock:
 
     def submit(self, call: Any, *args: Any) -> Any:
         """Run a function now, and return a future that completes at its virtual end time."""
-        future: Any = Future()
         previous_time = self.now
         try:
-            future.set_result(call(*args))
+            return VirtualFuture(self, call(*args), None)
         except Exception as error:  # noqa: BLE001 - result() raises it again
-            future.set_exception(error)
-        future.end, self.now = self.now, previous_time
-        future.done = lambda: future.end <= self.now
-        future.running = lambda: not future.done()
-        future.result = lambda: self._wait_for_result(future)
-        future.add_done_callback = lambda callback: self._call_at(future.end, callback, future)
-        return future
-
-    def _call_at(self, moment: float, callback: Any, *args: Any) -> None:
-        """Run a callback with the clock temporarily set to `moment`."""
-        previous_time, self.now = self.now, moment
-        callback(*args)
-        self.now = previous_time
-
-    def _wait_for_result(self, future: Any) -> Any:
-        self.now = max(self.now, future.end)
-        return Future.result(future)
+            return VirtualFuture(self, None, error)
+        finally:
+            self.now = previous_time
 
     def wait(
         self, futures: Any, timeout: float, return_when: str = ALL_COMPLETED
@@ -120,6 +106,47 @@ class Clock:
         self.now = min(max(self.now, end), self.now + timeout)
         done = {future for future in futures if future.done()}
         return done, set(futures) - done
+
+
+class VirtualFuture:
+    """The outcome of a simulated thread, which has just ended on the clock.
+
+    It replaces `Future`, whose locks are slow, and needless without real threads.
+    """
+
+    def __init__(self, clock: Clock, result: Any, error: Exception | None) -> None:
+        self.end = clock.now
+        self._clock = clock
+        self._result = result
+        self._error = error
+
+    def done(self) -> bool:
+        return self.end <= self._clock.now
+
+    def running(self) -> bool:
+        return not self.done()
+
+    def cancel(self) -> bool:
+        return False  # a simulated thread starts at once
+
+    def cancelled(self) -> bool:
+        return False
+
+    def exception(self) -> Exception | None:
+        return self._error
+
+    def result(self) -> Any:
+        """Advance the clock to the thread's end, and return its result or raise its error."""
+        self._clock.now = max(self._clock.now, self.end)
+        if self._error:
+            raise self._error
+        return self._result
+
+    def add_done_callback(self, callback: Callable[[VirtualFuture], object]) -> None:
+        """Run the callback now, with the clock temporarily set to the thread's end."""
+        previous_time, self._clock.now = self._clock.now, self.end
+        callback(self)
+        self._clock.now = previous_time
 
 
 class Replay:
