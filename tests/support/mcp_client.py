@@ -1,11 +1,14 @@
 """Call the server's tools in this process through a real MCP client."""
 
+import atexit
 from collections.abc import Callable, Iterator
-from functools import cache
+from contextlib import ExitStack
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 import anyio
 import pytest
+from anyio.from_thread import start_blocking_portal
 lazy from jsonschema.validators import extend, validator_for
 lazy from mcp import Client
 
@@ -27,6 +30,7 @@ class Answer(NamedTuple):
 type Call = Callable[..., Answer]
 
 _valid_values: set[tuple[int, str]] = set()  # the ID of a field's schema, and a value's repr
+_open_sessions = ExitStack()
 
 
 @cache
@@ -52,6 +56,25 @@ def _validate_new_properties(validator: Any, properties: Any, data: Any, _: Any)
             yield from errors
 
 
+@cache
+def _open_session(mode: str) -> Callable[[str, dict[str, Any]], Any]:
+    """Return the `call_tool` of an MCP session that the tests of this process share.
+
+    A session is slow to start, and keeps nothing from a call. The server's state is in its
+    ProxmoxClient, which is new for each test.
+    """
+    portal = _open_sessions.enter_context(start_blocking_portal())
+    client = Client(server.mcp, mode=mode, validate_tool_results=False)
+    _open_sessions.enter_context(portal.wrap_async_context_manager(client))
+    return partial(portal.call, client.call_tool)
+
+
+@atexit.register
+def _close_sessions() -> None:
+    _open_session.cache_clear()
+    _open_sessions.close()
+
+
 def call_tool(
     tool: str, mode: str = "legacy", /, expect: Outcome = Outcome.SUCCESS, **arguments: Any
 ) -> Answer:
@@ -60,12 +83,11 @@ def call_tool(
     `mode` selects the protocol version. Desktop clients use "legacy". The test fails unless the
     call ends as `expect` says.
     """
-
-    async def call() -> Any:
-        async with Client(server.mcp, mode=mode, validate_tool_results=False) as client:
-            return await client.call_tool(tool, arguments)
-
-    result = anyio.run(call)
+    try:
+        result = _open_session(mode)(tool, arguments)
+    except Exception:
+        _close_sessions()  # a broken session would fail all later tests
+        raise
     if not result.is_error:
         _get_output_validator(tool).validate(result.structured_content)
     assert SECRET not in result.model_dump_json()
