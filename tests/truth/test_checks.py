@@ -7,10 +7,10 @@ import pytest
 from tests.support.mcp_client import Answer
 from tests.support.replay import Row
 from tests.truth.calls import find_faults
-from tests.truth.checks.case import Case, Kind
+from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
-from tests.truth.cluster.history import DAY, HOUR, BackupJob, Burst, History, Node, Span
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, BackupJob, Burst, History, Node, Span
 from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
 
@@ -122,6 +122,7 @@ def event(hour: int, text: str, until: int = 0, **fields: object) -> Row:
 
 
 PEAK = "pve1: CPU 91% from 01:00 to 02:00 (1 h)."
+WENT_OFFLINE = "(it began a task), and later went offline without a shutdown on record"
 UNCERTAIN_ID = "The task history is incomplete, so an ID may have belonged to another machine."
 TRUE_AND_FALSE = {
     "user": [event(6, f"{user} shut down VM 100 (db-01)") for user in ("bob@pve", "alice@pve")],
@@ -186,6 +187,18 @@ TRUE_AND_FALSE_UNDER_HA = {
         event(7, f"{DB} {verb}") for verb in ("stopped then or just before", "went down with pve1")
     ],
     "time of a crash": [event(hour, "pve1 went down without a shutdown") for hour in (7, 8)],
+    "cause of a list": [
+        note(f"{WEB} stopped at 06:00 or earlier, {DB} at {time}. Cause: no stop task was found.")
+        for time in ("07:00", "05:00")
+    ],
+    "or earlier in a list": [
+        note(f"{WEB} stopped at {time} or earlier, {DB} at 07:00. Cause: no stop task was found.")
+        for time in ("07:00", "02:00")
+    ],
+    "offline after a task": [
+        note(f"On pve1, the node still ran at 06:00 {WENT_OFFLINE}."),
+        event(7, f"the metrics of pve1 ended, but the node still ran at 08:01 {WENT_OFFLINE}"),
+    ],
 }
 ENDED = "the metrics of pve2 ended"
 STILL_RAN = f"{ENDED}, but the node still ran"
@@ -230,10 +243,13 @@ TRUE_AND_FALSE_AFTER_LOST_CONTACT = {
 OMISSION_NOTE = "Not listed: 9 more events, including 2 failed or disruptive."
 
 
-def list_kinds(api: Api, data: Row, text: str = OMISSION_NOTE, vm_id: int = 0) -> set[Kind]:
+def list_faults(api: Api, data: Row, text: str, vm_id: int) -> list[Fault]:
     answer = Answer(text, False, {"timeline": [], "period": None} | data)
-    case = Case(api, answer, Span(MIDNIGHT, NOW), api.history.find_guest(vm_id), [])
-    return {fault.kind for fault in find_faults(case)}
+    return find_faults(Case(api, answer, Span(MIDNIGHT, NOW), api.history.find_guest(vm_id), []))
+
+
+def list_kinds(api: Api, data: Row, text: str = OMISSION_NOTE, vm_id: int = 0) -> set[Kind]:
+    return {fault.kind for fault in list_faults(api, data, text, vm_id)}
 
 
 @pytest.mark.parametrize("name", TRUE_AND_FALSE | TRUE_AND_FALSE_UNDER_HA)
@@ -301,3 +317,64 @@ def test_a_node_that_was_off_is_not_silent(ha_api: Api) -> None:
 
 def test_a_stop_without_the_start_that_ended_it_is_an_omission(ha_api: Api) -> None:
     assert list_kinds(ha_api, event(3, f"{WEB} stopped without a task")) == {Kind.OMISSION}
+
+
+def build_cluster_at_four() -> tuple[Simulation, Node]:
+    """Return a cluster with the VMs 100 (web-00) and 101 (db-01) on pve2, and that node."""
+    nodes = {name: Node(name) for name in ("pve1", "pve2", "pve3")}
+    sim = Simulation(History(8, MIDNIGHT - 2 * DAY, NOW, nodes), Random(1))
+    for node in nodes.values():
+        node_actions.boot(sim, node)
+    for _ in range(2):
+        guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True)
+    sim.time = MIDNIGHT + 4 * HOUR
+    return sim, nodes["pve2"]
+
+
+def misses_stop_with_node(sim: Simulation, events: list[Row], vm_id: int = 0) -> bool:
+    """Whether the checks demand that a timeline says that VM 100 went down with its node."""
+    sim.run_until(NOW)
+    timeline = [*data["timeline"] for data in events]
+    faults = list_faults(Api(sim.history), {"timeline": timeline}, "", vm_id)
+    return any(f"DOWN_WITH_NODE {WEB}" in f.reason for f in faults if f.kind is Kind.OMISSION)
+
+
+@pytest.mark.parametrize(
+    ("is_shutting_down", "hour", "text", "is_missing"),
+    [
+        (True, 4, f"HA recovered {WEB} on pve1 after pve2 went offline", False),
+        (True, 4, f"HA recovered {DB} on pve1 after pve2 went offline", True),
+        (True, 6, f"HA recovered {WEB} on pve1 after pve2 went offline", True),
+        (False, 4, f"HA recovered {WEB} on pve1 after pve2 went offline", True),
+    ],
+    ids=["recovery", "another machine", "another time", "no shutdown"],
+)
+def test_a_recovery_stands_in_only_for_a_crash_during_a_shutdown(
+    is_shutting_down: bool, hour: int, text: str, is_missing: bool
+) -> None:
+    sim, node = build_cluster_at_four()
+    web, db = sim.history.guests
+    web.ha_state = db.ha_state = "started"
+    sim.history.nodes["pve3"].in_maintenance = True  # HA chooses pve1
+    sim.time -= 3 * MINUTE  # and does so at 04:00
+    if is_shutting_down:
+        node_actions.lose_power_during_shutdown(sim, node, HOUR, slow_guest=db)
+    else:
+        node_actions.lose_power(sim, node, HOUR)
+    assert misses_stop_with_node(sim, [event(hour, text)], vm_id=100) is is_missing
+
+
+@pytest.mark.parametrize(
+    ("minutes_measured", "guest", "is_missing"), [(10, WEB, False), (60, WEB, True), (10, DB, True)]
+)
+def test_the_end_of_its_metrics_stands_in_for_a_crash_unless_a_machine_had_later_rows(
+    minutes_measured: int, guest: str, is_missing: bool
+) -> None:
+    sim, node = build_cluster_at_four()
+    node_actions.lose_contact(sim, node, 4 * HOUR - minutes_measured * MINUTE)
+    sim.schedule(MIDNIGHT + 8 * HOUR, node_actions.lose_power, node, HOUR)
+    events = [
+        event(4, f"the metrics of pve2 and of its guest {guest} ended", node="pve2"),
+        event(8, f"{DB} stopped when node pve2 went down, or just before", node="pve2"),
+    ]
+    assert misses_stop_with_node(sim, events) is is_missing

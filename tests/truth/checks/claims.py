@@ -75,11 +75,13 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
     """Yield the claims of each clause. `default` supplies whatever a clause leaves out.
 
     The first clause of an event keeps the default span, which is more precise than its text.
-    A hedged clause yields a claim without verbs.
+    A hedged clause yields a claim without verbs. A clause without a time refers to the one before
+    it, as a cause does to a list of stops.
     """
     nodes = phrases.NODE.findall(text) if len(case.history.nodes) > 1 else [*case.history.nodes]
     default = replace(default, error="".join(phrases.ONLY_ERROR.findall(text)[:1]))
-    for position, clause in enumerate(map(read_clause, split_clauses(text))):
+    clauses = [read_clause(clause) for clause in split_clauses(text)]
+    for position, clause in enumerate(clauses):
         if clause.is_hedged:
             yield replace(default, verbs=set())
         if not (clause.node_phrases or clause.guest_phrases):
@@ -89,17 +91,21 @@ def parse_claims(case: Case, text: str, default: Claim, is_event: bool = False) 
             claim.span = case.parse_span(clause.text) or claim.span
         if not (position and case.parse_times(clause.text)):
             claim.span = claim.span.widen(case.parse_margin(text, claim.span.start))
+        is_undated = position and not case.parse_times(clause.text)
+        previous = clauses[position - 1].text if is_undated else ""
         for verbs, named in clause.node_phrases:
             subjects = phrases.NODE.findall(named or clause.text) or nodes
             whole = replace(claim, verbs=verbs, subjects=[*dict.fromkeys(subjects)], places=())
             if phrases.BEFORE_OUTAGE.search(clause.text):
+                earlier = case.parse_span(previous) or claim.span
                 # A count in such a clause is that of the guests' stops.
-                whole = replace(whole, span=Span(claim.span.start), least=1, most=FOREVER)
+                whole = replace(whole, span=Span(earlier.start), least=1, most=FOREVER)
             yield from _split_list(case, clause.text, whole)
         if phrases.OR_EARLIER.search(clause.text):
             claim = replace(claim, span=Span(case.history.start, claim.span.end))
+        listing = previous if parse_subjects(previous) == claim.subjects else clause.text
         for verbs in clause.guest_phrases:
-            yield from _split_list(case, clause.text, replace(claim, verbs=verbs))
+            yield from _split_list(case, listing, replace(claim, verbs=verbs))
 
 
 def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind, find_event_span
-from tests.truth.checks.claims import Claim, Subject, is_about
+from tests.truth.checks.claims import Claim, Subject, is_about, is_reported
 from tests.truth.checks.events import parse_event
 from tests.truth.cluster.history import HA, HOUR, MINUTE, ROOT, Fact, Guest, Span, Verb
+from tests.truth.cluster.incidents import MAX_SHUTDOWN_SECONDS
 
 OUTAGES = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 STOPS = {Verb.SHUTDOWN, Verb.FORCE_STOP, Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.METRICS_END}
@@ -91,6 +92,28 @@ def _is_revealed(case: Case, fact: Fact, window: Span) -> bool:
     return is_failure or fact.verb is Verb.NODE_SHUTDOWN
 
 
+def _crashed_while_shutting_down(case: Case, stop: Fact) -> bool:
+    """Whether a guest's node had begun its shutdown, so that its tasks show no crash."""
+    before = Span(stop.span.start - MAX_SHUTDOWN_SECONDS, stop.span.start)
+    return any(
+        (fact.verb, fact.node, fact.user) == (Verb.BULK_SHUTDOWN, stop.node, ROOT)
+        and fact.span.touches(before)
+        for fact in case.history.facts
+    )
+
+
+def _is_recovery_listed(case: Case, claims: list[Claim], stop: Fact) -> bool:
+    """Whether the claims have the recovery by HA that followed a guest's stop."""
+    outage = _find_power_loss(case, stop).span
+    recoveries = [claim for claim in claims if Verb.HA_RECOVERY in claim.verbs]
+    return any(
+        (fact.verb, fact.guest) == (Verb.HA_RECOVERY, stop.guest)
+        and outage.has(fact.span.start)
+        and is_reported(fact, recoveries)
+        for fact in case.history.facts
+    )
+
+
 def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
     if fact.verb is Verb.BACKUP_TASK:
         failures = [event for event in case.events if event["succeeded"] is False]
@@ -100,6 +123,8 @@ def _is_listed(case: Case, claims: list[Claim], fact: Fact) -> bool:
             claim for claim in claims if claim.verbs != OUTAGES
         ]  # not "after pve1 went offline"
         if _is_listed(case, crashes, _find_power_loss(case, fact)):
+            return True
+        if _crashed_while_shutting_down(case, fact) and _is_recovery_listed(case, claims, fact):
             return True
     verbs = {fact.verb}
     if fact.verb in (Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.POWER_LOSS):
@@ -151,6 +176,22 @@ def _is_end_of_unseen_run(case: Case, stop: Fact) -> bool:
     return not stop.guest.ha_state and time - began < case.find_step_of_stops(case.period.start) / 2
 
 
+def _is_end_of_metrics_listed(case: Case, claims: list[Claim], stop: Fact) -> bool:
+    """Whether a guest's metrics are said to have ended, and no later row can show its last run."""
+    time = stop.span.start
+    ends = [
+        claim.span.end
+        for claim in claims
+        if Verb.METRICS_END in claim.verbs and claim.span.start <= time
+        if any(is_about(stop, subject) for subject in claim.subjects)
+    ]
+    if not ends:
+        return False
+    gap, segments = Span(max(ends), time), case.api.list_segments(stop.guest.vm_id)
+    measured_seconds = sum(gap.overlap(Span(s.start, s.end)) for s in segments if "cpu" in s.values)
+    return measured_seconds < case.find_step_of_stops(time) / 2
+
+
 def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
     """Check that a list of the machines that went down with a node has those that HA recovered."""
     if case.is_impaired or case.selected or not case.period:
@@ -163,7 +204,7 @@ def check_crashes_name_all_machines(case: Case) -> Iterator[Fault]:
         is_due = fact.span.start in times and fact.guest.exists and case.sees_all_tasks(0)
         if not is_due or _ran_again_before(fact, case.period) or _is_end_of_unseen_run(case, fact):
             continue
-        if not _is_listed(case, claims, fact):
+        if not (_is_listed(case, claims, fact) or _is_end_of_metrics_listed(case, claims, fact)):
             yield _omit(fact, "(the machines that went down with the node)")
 
 
