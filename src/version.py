@@ -9,8 +9,8 @@ import sys
 if sys.version_info < (3, 15):  # noqa: UP036 - an older Python gets this far
     sys.exit(
         f"mcp-proxmox needs Python 3.15 or later, not {sys.version_info[0]}.{sys.version_info[1]}: "
-        "use python3.15 (py -3.15 on Windows, --python 3.15 with uvx and pipx), and delete the "
-        "project's .venv if the older Python created it."
+        "use python3.15 (py -3.15 on Windows, --python python3.15 with uvx and pipx), and delete "
+        "the project's .venv if the older Python created it."
     )
 
 from importlib import metadata

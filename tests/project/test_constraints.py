@@ -119,9 +119,7 @@ def test_pip_installs_the_requirements_with_the_bounds(name):
     assert "-c src/constraints.txt" in command
 
 
-@pytest.mark.parametrize(
-    "start", ['"--from",', "pipx install --force --python 3.15", "pip install"]
-)
+@pytest.mark.parametrize("start", ['"--from",', "pipx install --python python3.15", "pip install"])
 def test_the_setup_page_installs_the_package_with_the_bounds(start):
     """With spaces around the @, a command that has lost its quotes would install from PyPI."""
     assert f'{start} "mcp-proxmox[tested]@git+ADDRESS"' in (ROOT / "src/SETUP.md").read_text()

@@ -5,9 +5,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from tests.support.pages import PAGES
 from tests.support.process import ROOT
-
-PAGES = ("README.md", "src/SETUP.md", "src/REFERENCE.md", "src/README.md", "src/CHANGELOG.md")
 
 
 def read_prose(path):

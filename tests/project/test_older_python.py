@@ -34,6 +34,7 @@ def test_an_older_python_is_stopped_before_any_other_file_is_read(start):
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     (message,) = result.stderr.splitlines()
     assert message.startswith("mcp-proxmox needs Python 3.15 or later, not 3.14: ")
+    assert "--python python3.15 " in message  # pipx 1.1 takes "3.15" for a command's name
     assert (result.returncode, result.stdout) == (1, "\n")
 
 

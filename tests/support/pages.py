@@ -1,0 +1,3 @@
+"""The pages of the documentation."""
+
+PAGES = ("README.md", "src/SETUP.md", "src/REFERENCE.md", "src/README.md", "src/CHANGELOG.md")
