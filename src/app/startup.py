@@ -23,7 +23,6 @@ UNUSED_MODULES = (  # the beginnings of their names
     "starlette",
     "uvicorn",
 )
-FIRST_THREAD_SAFE_PYDANTIC = (2, 14)  # which builds a deferred model under a lock
 
 
 def import_sdk() -> None:
@@ -36,11 +35,12 @@ def import_sdk() -> None:
 
 @contextmanager
 def _defer_model_builds() -> Iterator[None]:
-    """Let the models that are defined in the `with` block inherit `defer_build`."""
-    version = tuple(int(number) for number in pydantic.VERSION.split(".")[:2])
+    """Let the models that are defined in the `with` block inherit `defer_build`.
+
+    That is thread-safe, because pydantic builds a deferred model under a lock.
+    """
     config = pydantic.BaseModel.model_config
-    if version >= FIRST_THREAD_SAFE_PYDANTIC:
-        pydantic.BaseModel.model_config = config | {"defer_build": True}
+    pydantic.BaseModel.model_config = config | {"defer_build": True}
     try:
         yield
     finally:

@@ -5,13 +5,11 @@ import sys
 from subprocess import check_output
 
 import anyio
-import pydantic
 import pytest
 from mcp import Client
 from mcp.client.stdio import StdioServerParameters
 
 from src import server
-from src.app import startup
 from tests.support.process import COMMAND, ROOT, Server, wait_for
 
 INSTALLED_COMMAND = [sys.executable, "-c", "from src.command import main; main()"]
@@ -60,14 +58,6 @@ def test_the_quick_import_puts_off_the_models_and_restores_the_settings():
     process = describe_process_after("from src.app.startup import import_sdk; import_sdk()")
     assert process["settings"] == DEFAULT_SETTINGS
     assert not process["has_built_models"]
-
-
-@pytest.mark.parametrize(("version", "is_deferred"), [("2.13.9", False), ("2.14.0b1", True)])
-def test_models_are_deferred_only_if_that_is_thread_safe(monkeypatch, version, is_deferred):
-    monkeypatch.setattr(pydantic, "VERSION", version)
-    with startup._defer_model_builds():
-        model = pydantic.create_model("Model", number=int)
-    assert model.model_config.get("defer_build", False) is is_deferred
 
 
 @pytest.mark.parametrize("command", [COMMAND, INSTALLED_COMMAND])
