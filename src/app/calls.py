@@ -30,6 +30,11 @@ INTERNAL_ERROR = (
     "The MCP server could not process a response from Proxmox. Its log has the details. If this "
     "was a start, stop or reboot, the outcome is unknown: check the machine before trying again."
 )
+INSTALLATION_ERROR = (
+    "Nothing was sent to Proxmox: the MCP server could not load its own code, as when its "
+    "installation is updated or removed while it runs. Restart the MCP client. If that does not "
+    "help, install the server again. Its log has the details."
+)
 FORCE_ERROR = (
     "Nothing was sent to Proxmox: force must be True or False. Write force=True to cut the power, "
     "or leave it out to shut the machine down."
@@ -122,6 +127,11 @@ async def _run_in_thread(call: ClientCall) -> CallToolResult:
 
 
 def _call_and_render(call: ClientCall, cancelled: Cancelled) -> RenderedResult:
+    try:
+        import_call_modules()
+    except Exception:  # a file that is half written raises more than ImportError
+        log.exception("The server's code could not be imported:")
+        raise ProxmoxError(INSTALLATION_ERROR) from None
     return render(call(get_current_client(), cancelled))
 
 

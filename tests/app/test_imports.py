@@ -6,13 +6,15 @@ import re
 import subprocess
 import sys
 from contextlib import redirect_stderr, suppress
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from src.power.audit import PowerActionAudit, close_all
 from src.server import mcp
 from src.version import RELEASE
+from tests.support.mcp_client import call_tool
+from tests.support.outcomes import Outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import ROOT, Server, wait_for
 
@@ -32,6 +34,22 @@ logging.basicConfig(format="own: %(message)s")
 signal.signal(signal.SIGTERM, print)
 mcp.run()
 logging.error("returned, with %s", signal.getsignal(signal.SIGTERM).__name__)
+"""
+
+# A module that is None in sys.modules cannot be imported, as if its file were missing.
+RUN_WITHOUT_MODULE = """
+import sys
+from src.server import mcp
+sys.modules[sys.argv[1]] = None
+mcp.run()
+"""
+RUN_AND_REMOVE_PROXMOXER = """
+import sys
+from src.app.calls import import_call_modules
+from src.server import mcp
+import_call_modules()
+sys.modules["proxmoxer"].__path__.clear()
+mcp.run()
 """
 
 
@@ -120,3 +138,30 @@ def test_no_step_follows_the_final_audit_line_at_exit(caplog):
     close_all()
     audit.write("in progress", "UPID")
     assert 'outcome="unknown: the request was sent' in caplog.messages[-1]
+
+
+@pytest.mark.parametrize("module", ["proxmoxer.backends.https", "src.app.rendering.response"])
+def test_a_missing_module_means_that_nothing_was_sent(configured, sample_cluster, module):
+    with Server([sys.executable, "-c", RUN_WITHOUT_MODULE, module]) as server:
+        stop = server.call_tool("stop_machine", Outcome.ERROR, vm_id=100, node="pve1")
+        listing = server.call_tool("list_machines", Outcome.ERROR)
+    for result in (stop, listing):
+        assert "Nothing was sent to Proxmox" in result["content"][0]["text"]
+        assert "Restart the MCP client." in result["content"][0]["text"]
+    assert not sample_cluster.posts
+
+
+def test_the_first_call_needs_no_further_module_of_proxmoxer(configured, sample_cluster):
+    with Server([sys.executable, "-c", RUN_AND_REMOVE_PROXMOXER]) as server:
+        result = server.call_tool("stop_machine", vm_id=100, node="pve1")
+    assert result["structuredContent"]["status"] == "stopped"
+
+
+def test_an_import_error_after_the_post_leaves_the_outcome_unknown(
+    configured, sample_cluster, monkeypatch
+):
+    monkeypatch.setattr("src.power.execute.wait_for_outcome", Mock(side_effect=ImportError))
+    text = call_tool("stop_machine", expect=Outcome.CRASH, vm_id=100, node="pve1").text
+    assert len(sample_cluster.posts) == 1
+    assert "the outcome is unknown" in text
+    assert "Nothing was sent" not in text
