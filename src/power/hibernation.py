@@ -4,9 +4,12 @@ This also refuses some harmless starts, as when the node has forgotten the hiber
 """
 
 from ..cluster.guests.saved_memory import HIBERNATION_LOCK, has_saved_memory, is_memory_in_use
-from ..models import ProxmoxError
+from ..cluster.guests.starts import had_no_effect
+from ..diagnostics.explanations.machines import describe_discarding, describe_leftover_memory
+from ..models import Machine, ProxmoxError
 from ..text.formatting import join_present
 from ..transport.values import parse_bool
+from .progress import Failure
 from .request import PowerRequest
 
 
@@ -41,7 +44,7 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
     # A backup starts an unlocked VM, which loads the memory and then deletes it.
     if vm.lock == "backup" or is_memory_in_use(vm, request.earlier_tasks, request.reader.api.now):
         return ProxmoxError(cause)  # the memory must not be discarded
-    discard = _explain_discarding(request)
+    discard = describe_discarding(vm, _fetch_protection(request))
     options = (
         f"Ask an administrator to {discard}"
         if vm.runs
@@ -59,26 +62,27 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
 
 def explain_failed_resume(request: PowerRequest) -> str:
     """Advise on a start that has failed, and has left the memory unproven."""
+    discard = describe_discarding(request.before, _fetch_protection(request))
     return (
         "The VM still has its saved memory. If the guest ran before the start failed, that memory "
         "is outdated and can corrupt the disks, so start_machine will not load it. Ask an "
         "administrator to read the task's log. If the guest did not run, they can start the VM in "
-        f"Proxmox once the cause is fixed. Otherwise, they must {_explain_discarding(request)}"
+        f"Proxmox once the cause is fixed. Otherwise, they must {discard}"
     )
 
 
-def _explain_discarding(request: PowerRequest) -> str:
-    """Return the text that completes "They must ..."."""
-    vm = request.before
-    text = (
-        f"discard the memory: qm set {vm.vm_id} --delete vmstate on {vm.node}. That also removes "
-        "its lock, whereas qm unlock keeps the memory."
-    )
-    rows = request.fetch_pending_rows() or []
-    if not any(row.get("key") == "protection" and parse_bool(row.get("value")) for row in rows):
-        return text
-    # Protection forbids the deletion, and the lock forbids any other change (`update_vm_api`).
-    return (
-        f"{text} The VM is protected, so the memory can be discarded only after qm set {vm.vm_id} "
-        "--protection 0 --skiplock 1. Turn protection on again afterwards."
-    )
+def explain_leftover_memory(request: PowerRequest, after: Machine, failure: Failure | None) -> str:
+    """Warn if a failed resume has left the VM running with its saved memory, or return ""."""
+    if not (request.action == "start" and failure) or had_no_effect(failure.exit_status):
+        return ""  # the lock may belong to another task, or may have gone since it was read
+    if not (after.runs and after.lock == HIBERNATION_LOCK):
+        return ""
+    return describe_leftover_memory(after, _fetch_protection(request))
+
+
+def _fetch_protection(request: PowerRequest) -> bool | None:
+    """Return whether the VM is protected, or None if its options cannot be read."""
+    rows = request.fetch_pending_rows()
+    if rows is None:
+        return None
+    return any(row.get("key") == "protection" and parse_bool(row.get("value")) for row in rows)

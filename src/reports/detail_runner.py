@@ -191,6 +191,8 @@ def _choose_fetchers(selection: Selection) -> list[Fetcher]:
         fetchers += DETAIL_FETCHERS
     elif selection.filters.selects_stopped_machines:
         fetchers += [fetch_stop_details, fetch_saved_memory_details]
+    elif selection.filters.node:
+        fetchers.append(fetch_saved_memory_details)
     if selection.is_detailed and selection.wants_details:
         fetchers.append(fetch_storage_totals)
     if (selection.is_detailed and selection.shown) or selection.period:

@@ -15,15 +15,15 @@ from .selection import Details, Selection
 
 
 def fetch_saved_memory_details(selection: Selection) -> Details:
-    """A row explains the lock of such a VM. A VM without the lock, or with a task, gets a note."""
+    """Such a VM's row explains its lock. With no row or lock, or with a task, it gets a note."""
     details = Details()
-    for vm in selection.without_templates:
+    for vm in _list_machines_to_check(selection):
         if vm.status == "unknown" or not _probe_saved_memory(selection, vm):
             continue
         tasks = get_lifetime(selection.history, vm).tasks
         if is_memory_current(vm, tasks) or is_memory_in_use(vm, tasks, selection.reader.now):
             continue
-        if vm.lock == HIBERNATION_LOCK and not vm.task:
+        if vm.lock == HIBERNATION_LOCK and not vm.task and vm.vm_id in selection.shown_ids:
             details.update(vm, lock_without_task=True)
         else:
             details.notes.append(
@@ -33,11 +33,24 @@ def fetch_saved_memory_details(selection: Selection) -> Details:
     return details
 
 
+def _list_machines_to_check(selection: Selection) -> list[Machine]:
+    """The advice on a reboot also covers the stopped VMs that a filter hides."""
+    if not selection.has_reboot_advice:
+        return selection.without_templates
+    return [
+        machine
+        for machine in selection.filters.select_on_node(selection.all_machines)
+        if not machine.template
+        if machine.vm_id in selection.shown_ids or machine.status == "stopped"
+    ]
+
+
 def _probe_saved_memory(selection: Selection, machine: Machine) -> bool:
-    """Without the lock, only the responses that a list with details has requested can show it."""
+    """Without the lock, only responses that the details or the reboot advice need can show it."""
     if machine.lock == HIBERNATION_LOCK:
         return True
-    if not (machine.type == "qemu" and machine.live and selection.is_detailed):
+    has_response = selection.is_detailed or (selection.has_reboot_advice and not machine.runs)
+    if not (machine.type == "qemu" and machine.live and has_response):
         return False
     reader = selection.reader
     if machine.runs:  # a cached configuration may be from before the resume

@@ -378,7 +378,14 @@ def resume_hibernated_vm(patch, qemu_state):
 def test_a_start_that_ends_in_prelaunch_quotes_the_end_of_its_log(monkeypatch):
     answer = resume_hibernated_vm(monkeypatch, "prelaunch")
     assert (answer.data["status"], answer.data["finished"]) == ("prelaunch", False)
-    assert f'{LOAD_ERROR} / Resumed VM, removing state". The task has ended.' in answer.text
+    assert f'{LOAD_ERROR} / Resumed VM, removing state".' in answer.text
+
+
+def test_memory_that_fails_to_load_needs_a_forced_stop_and_a_start(monkeypatch):
+    assert (
+        "If its saved memory has failed to load, qm resume can leave it hung. In that case, call "
+        "stop_machine with force: true, then start_machine, but only if the user agrees"
+    ) in resume_hibernated_vm(monkeypatch, "prelaunch").text
 
 
 @pytest.mark.parametrize("qemu_state", ["running", "inmigrate"])
@@ -386,6 +393,7 @@ def test_a_start_that_ends_in_another_state_does_not_quote_its_log(monkeypatch, 
     answer = resume_hibernated_vm(monkeypatch, qemu_state)
     assert answer.data["status"] == qemu_state
     assert "Proxmox says" not in answer.text
+    assert "saved memory" not in answer.text
 
 
 @pytest.mark.parametrize("task_type", ["hastart", "qmreboot"])
@@ -397,4 +405,5 @@ def test_a_task_that_only_requests_a_start_is_not_quoted_in_prelaunch(monkeypatc
     urls = record_requests(monkeypatch)
     answer, _ = call(monkeypatch, recorded, TOOL_BY_TASK_TYPE[task_type])
     assert (answer.data["status"], answer.data["finished"]) == ("prelaunch", False)
+    assert "saved memory" not in answer.text
     assert not [url for url in urls if "/log" in url]

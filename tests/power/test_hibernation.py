@@ -1,13 +1,16 @@
 """Test that no start or reboot loads saved memory that may be older than the VM's disks."""
 
+import re
+import subprocess
+
 import pytest
 from proxmoxer import ResourceException
 
 from tests.support.events import START, add_task_at
-from tests.support.faults import delay_response
+from tests.support.faults import delay_response, let_qemu_respond
 from tests.support.mock_guest import act as act_on_mock
 from tests.support.mock_guest import add_guest
-from tests.support.outcomes import Outcome
+from tests.support.outcomes import Outcome, expect_error_if
 from tests.support.overrides import set_machine, set_response
 from tests.support.power_states import (
     FAILED_RESUME,
@@ -16,8 +19,11 @@ from tests.support.power_states import (
     RUNNING,
     SAVED_MEMORY,
     STOPPED,
+    STORAGE_LOCK_ERROR,
     VM,
+    VM_LOCK_ERROR,
     accept_action,
+    load_power_recording,
 )
 from tests.support.replay import load_recording
 from tests.support.scenarios import NOW, healthy_scenario, power_scenario
@@ -60,6 +66,10 @@ def add_later_task(task_type, status="OK"):
     return add_task_at(-HOUR, task_type, 100, status=status)
 
 
+def fail_during_hibernation(task_type):
+    return add_task_at(-2 * DAY + 1, task_type, 100, seconds=0, status="VM is locked (suspending)")
+
+
 UNPROVEN = {
     "a resume timed out": [*HIBERNATED, FAILED_RESUME],
     "a resume task timed out": [*HIBERNATED, add_later_task("qmresume", "got timeout")],
@@ -69,6 +79,15 @@ UNPROVEN = {
         *HIBERNATED,
         FAILED_RESUME,
         add_later_task("qmstart", QEMU_EXITED),
+    ],
+    "a resume could not lock its storage": [
+        *HIBERNATED,
+        add_later_task("qmstart", STORAGE_LOCK_ERROR),
+    ],
+    "a task was locked out after a resume": [
+        *HIBERNATED,
+        FAILED_RESUME,
+        add_later_task("qmsuspend", "VM is locked (suspended)"),
     ],
     "a later hibernation was cut off": [*HIBERNATED, add_later_task("qmsuspend", KILLED)],
     "the hibernation is forgotten": LOCKED_AS_HIBERNATED,
@@ -95,6 +114,10 @@ PROVEN = {
     "hibernated again": [FAILED_RESUME, add_later_task("qmsuspend")],
     "a start lacked memory": [add_later_task("qmstart", QEMU_EXITED)],
     "a resume lacked memory": [add_later_task("qmresume", QEMU_EXITED)],
+    "a second hibernation was locked out": [fail_during_hibernation("qmsuspend")],
+    "a start was locked out": [fail_during_hibernation("qmstart")],
+    "a resume was locked out": [fail_during_hibernation("qmresume")],
+    "a start timed out on the VM's lock": [add_later_task("qmstart", VM_LOCK_ERROR)],
     "a backup failed": [add_later_task("vzdump", "job errors")],
 }
 
@@ -215,7 +238,10 @@ def test_a_container_is_not_checked_for_saved_memory(proxmox):
 
 SUSPENDING = set_machine("qemu/100", lock="suspending")
 INTERRUPTED_HIBERNATION = (SUSPENDING, SAVED_MEMORY, add_later_task("qmsuspend", KILLED))
-DISCARD_AND_UNLOCK = "on the node: qm set 100 --delete vmstate --skiplock 1, qm unlock 100."
+DISCARD_AND_UNLOCK = (
+    "on the node: qm set 100 --delete vmstate --skiplock 1 && qm unlock 100. If VM 100 is "
+    "protected, the memory can be discarded only after qm set 100 --protection 0 --skiplock 1."
+)
 
 
 @pytest.mark.parametrize(("action", "state"), [("start", STOPPED), ("reboot", RUNNING)])
@@ -223,6 +249,17 @@ def test_the_memory_of_an_interrupted_hibernation_goes_before_its_lock(act, ask,
     text, _ = act(action, state, *INTERRUPTED_HIBERNATION)
     assert DISCARD_AND_UNLOCK in text
     assert DISCARD_AND_UNLOCK in ask(state, *INTERRUPTED_HIBERNATION).text
+
+
+@pytest.mark.parametrize(
+    ("exit_code", "is_unlocked"), [(255, False), (0, True)], ids=["protected", "without memory"]
+)
+def test_the_advised_commands_unlock_a_vm_only_if_its_memory_is_gone(ask, exit_code, is_unlocked):
+    advice = re.search(r"on the node: (.*?)\.", ask(STOPPED, *INTERRUPTED_HIBERNATION).text)[1]
+    qm = f'qm() {{ if [ "$1" = set ]; then return {exit_code}; fi; echo "$@"; }}'
+    script = "\n".join([qm, *advice.split(", ")])
+    result = subprocess.run(["sh", "-c", script], check=False, capture_output=True, text=True)
+    assert result.stdout == ("unlock 100\n" if is_unlocked else "")
 
 
 def test_a_hibernation_that_ends_during_the_checks_keeps_its_memory(act):
@@ -249,3 +286,45 @@ def test_memory_that_a_backup_is_loading_is_not_to_be_discarded(act):
     backup = set_machine("qemu/100", status="prelaunch", lock="backup"), run_task("vzdump")
     text, replay = act("start", SAVED_MEMORY, *backup)
     assert (text, replay.posts) == (f'{CAUSE} Call list_machines(name="100") in a minute.', [])
+
+
+def test_the_step_for_protection_is_a_condition_if_the_options_are_unread(act):
+    text, _ = act("start", *HIBERNATED, FAILED_RESUME, set_response(f"{VM}/pending", None, 595))
+    assert f"{DISCARD} If VM 100 is protected" in text
+
+
+def resume(patch, exit_status, lock="suspended", responds=True):
+    """Replay a resume of VM 108, which then runs with `lock`. Return the answer's text."""
+    recorded = load_power_recording("vm-start-hibernated")
+    for row in recorded["after"]:
+        if row["path"].endswith("/status/current"):
+            row["data"]["lock"] = lock
+        elif row["path"].endswith("/status") and "exitstatus" in row["data"]:
+            row["data"]["exitstatus"] = exit_status
+    if responds:
+        let_qemu_respond(recorded)
+    answer, _ = run_scenario(power_scenario("", recorded), patch, expect_error_if(not responds))
+    return answer.text
+
+
+@pytest.mark.parametrize("responds", [True, False])
+def test_a_resume_that_leaves_its_memory_behind_says_how_to_discard_it(monkeypatch, responds):
+    text = resume(monkeypatch, STORAGE_LOCK_ERROR, responds=responds)
+    assert "still has the lock and the saved memory of a hibernation" in text
+    assert f"Ask an administrator to {DISCARD.replace('100', '108')}" in text
+    assert "protected" not in text
+
+
+@pytest.mark.parametrize(
+    ("exit_status", "lock"),
+    [
+        ("OK", "suspended"),
+        (VM_LOCK_ERROR.replace("100", "108"), "suspended"),
+        ("got timeout", None),
+    ],
+    ids=["the status is older than the task's end", "another resume runs", "the memory is gone"],
+)
+def test_another_resume_gets_no_advice_to_discard_the_memory(monkeypatch, exit_status, lock):
+    text = resume(monkeypatch, exit_status, lock)
+    assert "is running" in text
+    assert "vmstate on" not in text

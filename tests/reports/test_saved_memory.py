@@ -1,20 +1,24 @@
-"""Test that lookups judge a VM's saved memory as a start does."""
+"""Test that lists judge a VM's saved memory as a start does, and warn of leftover memory."""
+
+import re
 
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import START, add_task_at
-from tests.support.overrides import set_machine, set_response
+from tests.support.events import START, add_task_at, forget_tasks_before
+from tests.support.overrides import NODES, set_machine, set_resource, set_response, set_row
 from tests.support.power_states import (
     FAILED_RESUME,
     HIBERNATED,
     LOCKED_AS_HIBERNATED,
     RUNNING,
     SAVED_MEMORY,
+    STORAGE_LOCK_ERROR,
     VM,
 )
+from tests.support.replay import record_requests
 from tests.support.scenarios import NOW, healthy_recording
-from tests.support.tasks import HOUR
+from tests.support.tasks import HOUR, TASK_LIST_PATH
 
 CONFIG = {"vmstate": "local:100/vm-100-state-suspend-2026-12-30.raw"}
 UNLOCKED = set_machine("qemu/100", lock=None), SAVED_MEMORY, set_response(f"{VM}/config", CONFIG)
@@ -63,3 +67,109 @@ def test_a_configuration_from_before_the_resume_causes_no_warning(monkeypatch):
     client.get_all_machines(name="100")
     cluster.change_to(healthy_recording(RUNNING))
     assert "outdated" not in " ".join(client.get_all_machines(name="100").notes)
+
+
+def add_stopped_vms(recorded):
+    """Give pve1 more machines than a list shows details for."""
+    for vm_id in range(900, 911):
+        row = {"vmid": vm_id, "name": f"lab{vm_id}", "status": "stopped"}
+        set_resource(f"qemu/{vm_id}", node="pve1", type="qemu", **row)(recorded)
+        set_row("/nodes/pve1/qemu", "vmid", vm_id, **row)(recorded)
+
+
+@pytest.mark.parametrize("status", [None, "running"])
+@pytest.mark.parametrize("state", [name for name in UNPROVEN if not name.startswith("it runs")])
+def test_the_advice_on_a_reboot_names_a_stopped_vm_with_unproven_memory(ask, state, status):
+    filters = {"node": "pve1"} | ({"status": status} if status else {})
+    text = ask(add_stopped_vms, *UNPROVEN[state], tool="list_machines", **filters).text
+    assert "If pve1 is rebooted" in text
+    assert text.count("may be outdated") == 1
+    assert "locked as hibernated" not in text
+
+
+def test_the_long_list_of_a_node_does_not_warn_of_a_proven_hibernation(ask):
+    answer = ask(add_stopped_vms, *HIBERNATED, tool="list_machines", node="pve1")
+    assert len(answer.data["machines"]) > 10
+    assert "locked as hibernated" in answer.text
+    assert "outdated" not in answer.text
+
+
+def test_the_long_list_of_a_node_requests_nothing_for_saved_memory(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    ask(add_stopped_vms, *UNPROVEN["it was unlocked"], tool="list_machines", node="pve1")
+    assert len([url for url in urls if f"{VM}/config" in url]) == 1
+    assert not [url for url in urls if url.endswith("/pending")]
+
+
+# Without Sys.Audit, Proxmox lists no task of another user.
+HIDDEN_TASKS = [
+    set_response(path, []) for path in ("/cluster/tasks", *map(TASK_LIST_PATH.format, NODES))
+]
+RUNS_WITH_LOCK = (*LOCKED_AS_HIBERNATED, RUNNING)
+
+
+def test_a_row_does_not_deny_a_resume_that_the_token_cannot_see(ask):
+    text = ask(*RUNS_WITH_LOCK, *HIDDEN_TASKS, tool="list_machines", name="100").text
+    assert "locked (suspended), and a start loads saved memory that may be outdated" in text
+    assert "no task is running" not in text
+
+
+def add_resume(task_type, status):
+    return add_task_at(NOW - START - 600, task_type, 100, status=status)
+
+
+def add_recent_task(task_type, status="OK", age=5):
+    return add_task_at(NOW - START - age, task_type, 100, status=status)
+
+
+UNDELETED = (*HIBERNATED, add_resume("qmstart", STORAGE_LOCK_ERROR), RUNNING)
+LEFT_OVER = {
+    "a start failed": UNDELETED,
+    "a resume task failed": (*HIBERNATED, add_resume("qmresume", STORAGE_LOCK_ERROR), RUNNING),
+    "the start is forgotten": (*RUNS_WITH_LOCK, forget_tasks_before(0)),
+    "a second start did nothing": (
+        *UNDELETED,
+        add_recent_task("qmstart", "VM 100 already running"),
+    ),
+    "a hibernation was locked out": (
+        *UNDELETED,
+        add_recent_task("qmsuspend", "VM is locked (suspended)"),
+    ),
+}
+NOT_LEFT_OVER = {
+    "a resume is running": (*HIBERNATED, RUNNING, add_recent_task("qmstart", None)),
+    "a resume has just ended": (*HIBERNATED, RUNNING, add_recent_task("qmstart")),
+    "a resume is not listed yet": (*RUNS_WITH_LOCK, set_machine("qemu/100", uptime=1)),
+    "a resume may be hidden": (*RUNS_WITH_LOCK, *HIDDEN_TASKS),
+    "a hibernation is running": (*UNDELETED, add_recent_task("qmsuspend", None)),
+    "QEMU is exiting": (*UNDELETED, add_recent_task("qmsuspend")),
+    "QEMU exits slowly": (*RUNS_WITH_LOCK, add_recent_task("qmsuspend", age=120)),
+    "the memory was discarded": (*UNDELETED, set_machine("qemu/100", lock=None)),
+}
+LISTS = {
+    "overview": {},
+    "long list": {"tool": "list_machines"},
+    "node": {"tool": "list_machines", "node": "pve1"},
+    "lookup": {"tool": "list_machines", "name": "100"},
+}
+
+
+@pytest.mark.parametrize("kind", LISTS)
+@pytest.mark.parametrize("state", LEFT_OVER)
+def test_a_vm_that_runs_with_its_saved_memory_is_a_warning(ask, state, kind):
+    (line,) = re.findall(".*vmstate.*", ask(*LEFT_OVER[state], **LISTS[kind]).text)
+    assert "WARNING: VM 100 (web) on pve1 still has the lock and the saved memory" in line
+    assert "discard the memory: qm set 100 --delete vmstate on pve1." in line
+    assert "If VM 100 is protected" in line
+
+
+@pytest.mark.parametrize("kind", LISTS)
+@pytest.mark.parametrize("state", NOT_LEFT_OVER)
+def test_memory_that_may_be_in_use_is_not_to_be_discarded(ask, state, kind):
+    assert "vmstate" not in ask(*NOT_LEFT_OVER[state], **LISTS[kind]).text
+
+
+def test_a_vm_in_prelaunch_may_not_boot_when_resumed(ask):
+    text = ask(set_machine("qemu/100", status="prelaunch")).text
+    assert "It boots when resumed, unless the saved memory of a hibernation has failed" in text
+    assert "needs a forced stop and a start" in text

@@ -14,6 +14,9 @@ MIGRATED = (STOPPED, add_task_at(-2 * DAY, "qmigrate", 100, log=REMOTE_LOG))
 LOCKED_AS_HIBERNATED = (STOPPED, set_machine("qemu/100", lock="suspended"))
 HIBERNATED = (*LOCKED_AS_HIBERNATED, add_task_at(-2 * DAY, "qmsuspend", 100))
 FAILED_RESUME = add_task_at(-DAY, "qmstart", 100, status="got timeout")
+# A resume locks the storage to delete the memory (`cluster_lock_storage` in pve-storage).
+STORAGE_LOCK_ERROR = "can't lock file '/var/lock/pve-manager/pve-storage-local' - got timeout"
+VM_LOCK_ERROR = "can't lock file '/var/lock/qemu-server/lock-100.conf' - got timeout"
 SAVED_MEMORY = set_response(
     f"{VM}/pending", [{"key": "vmstate", "value": "local:100/vm-100-state-suspend-2026-12-30.raw"}]
 )

@@ -231,10 +231,10 @@ def _format_status(machine: Machine) -> str:
 def _format_details_column(machine: Machine) -> str:
     """Format the last column of a machine's row: its lock, task, HA state, disks, tags and pool."""
     lock = machine.lock and f"locked ({machine.lock})"
-    if machine.lock_without_task:
+    if machine.lock_without_task and machine.lock == "suspended":  # its resume may be hidden
+        lock = f"{lock}, and a start loads saved memory that may be outdated, even if unlocked"
+    elif machine.lock_without_task:
         lock = f"{lock} but no task is running"
-        if machine.lock == "suspended":
-            lock += ", and a start loads saved memory that may be outdated, even if unlocked"
     elif machine.status == "stopped" and machine.lock == "suspended":
         lock = "locked as hibernated, a start loads its saved memory"
     task = None

@@ -15,12 +15,12 @@ from ...models import Machine
 from ...transport.values import Row
 from ..history.lifetimes import LIFECYCLE_TYPES
 from ..tasks.task import Task
+from .starts import MAX_UPTIME_LAG, had_no_effect
 
 HIBERNATION_LOCK = "suspended"
 SAVING_LOCK = "suspending"  # set with `vmstate`, before the memory is written
 HIBERNATION_TYPE = "qmsuspend"  # a suspend to RAM is a qmpause
 MEMORY_TASK_TYPES = (HIBERNATION_TYPE, "qmstart", "qmresume")
-QEMU_EXIT_ERROR = "start failed: QEMU exited with code"  # the guest has not run
 QEMU_EXIT_SECONDS = 30  # a hibernation ends without waiting for its QEMU process to exit
 
 
@@ -42,15 +42,30 @@ def is_memory_in_use(vm: Machine, tasks: list[Task], now: float) -> bool:
     return bool(vm.runs and hibernation and now - hibernation.end_time < QEMU_EXIT_SECONDS)
 
 
+def runs_with_leftover_memory(vm: Machine, tasks: Iterable[Task]) -> bool:
+    """Whether a VM runs with the lock of a hibernation, after a failed or forgotten resume.
+
+    The `tasks` must include every running one.
+    """
+    if not vm.runs or vm.lock != HIBERNATION_LOCK or vm.task:
+        return False
+    if last := _find_deciding_task(task for task in tasks if not task.found_machine_running):
+        return last.failed
+    return (vm.uptime or 0) > MAX_UPTIME_LAG  # a resume may have begun since the tasks were read
+
+
 def _find_final_hibernation(tasks: Iterable[Task]) -> Task | None:
     """Return the last hibernation if it has succeeded, and no later task may have run the guest."""
-    last = max(
-        filter(_decides_on_memory, tasks), key=attrgetter("start_time", "upid"), default=None
-    )
+    last = _find_deciding_task(tasks)
     return last if last and last.type == HIBERNATION_TYPE and last.succeeded else None
+
+
+def _find_deciding_task(tasks: Iterable[Task]) -> Task | None:
+    deciding = filter(_decides_on_memory, tasks)
+    return max(deciding, key=attrgetter("start_time", "upid"), default=None)
 
 
 def _decides_on_memory(task: Task) -> bool:
     if task.type in LIFECYCLE_TYPES:  # an earlier hibernation was another VM's
         return task.succeeded
-    return task.type in MEMORY_TASK_TYPES and not str(task.status).startswith(QEMU_EXIT_ERROR)
+    return task.type in MEMORY_TASK_TYPES and not had_no_effect(task.status)

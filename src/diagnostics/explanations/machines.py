@@ -18,7 +18,9 @@ QEMU_STATE_TEXTS = {
     "paused": "The guest stays paused until it is resumed in Proxmox.",
     "suspended": "The guest is asleep. Resuming it in Proxmox wakes it up.",
     "prelaunch": (
-        "The guest has not booted, as during the backup of a stopped VM. It boots when resumed."
+        "The guest has not booted, as during the backup of a stopped VM. It boots when resumed, "
+        "unless the saved memory of a hibernation has failed to load: it can then hang, and needs "
+        "a forced stop and a start."
     ),
     "io-error": (
         "QEMU froze the guest because its storage is full or has failed. Free up space or repair "
@@ -88,10 +90,11 @@ def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
             "if it is an incomplete clone: after a restore, it can have disks that no backup has."
         )
     advice = f"Check what the last task left unfinished, then run on the node: {commands}."
-    if any(machine.lock == SAVING_LOCK for machine in machines):
+    if saving := [machine for machine in machines if machine.lock == SAVING_LOCK]:
+        protection = " ".join(map(_describe_protection, saving))
         advice = (
             "An interrupted hibernation can leave incomplete or outdated saved memory, which a "
-            f"start would load even after qm unlock. {advice}"
+            f"start would load even after qm unlock. {advice} {protection}"
         )
     if possible_copies := [m for m in machines if has_lock_of_unknown_migration(history, m)]:
         return (
@@ -108,7 +111,35 @@ def _format_unlock_commands(machine: Machine) -> str:
         return unlock
     # The lock keeps HA and backups from loading the memory, so it goes last. If the hibernation has
     # removed the memory itself, the first command only warns (`update_vm_api` in API2/Qemu.pm).
-    return f"qm set {machine.vm_id} --delete vmstate --skiplock 1, {unlock}"
+    return f"qm set {machine.vm_id} --delete vmstate --skiplock 1 && {unlock}"
+
+
+def describe_leftover_memory(vm: Machine, is_protected: bool | None = None) -> str:
+    """Warn of a VM that runs with the lock of a hibernation, and say what to do."""
+    return (
+        f"{vm.label} still has the lock and the saved memory of a hibernation, although its QEMU "
+        "process is running. Its next start, as after a reboot of its node, would load that "
+        "memory, and outdated memory can corrupt the disks. Ask an administrator to "
+        f"{describe_discarding(vm, is_protected)}"
+    )
+
+
+def describe_discarding(vm: Machine, is_protected: bool | None) -> str:
+    """Return the text that completes "They must ...". `is_protected` is None if it is unknown."""
+    text = (
+        f"discard the memory: qm set {vm.vm_id} --delete vmstate on {vm.node}. That also removes "
+        "its lock, whereas qm unlock keeps the memory."
+    )
+    return text if is_protected is False else f"{text} {_describe_protection(vm, is_protected)}"
+
+
+def _describe_protection(vm: Machine, is_protected: bool | None = None) -> str:
+    """Protection forbids the deletion, and the lock forbids any other change (`update_vm_api`)."""
+    condition = "The VM is protected, so" if is_protected else f"If VM {vm.vm_id} is protected,"
+    return (
+        f"{condition} the memory can be discarded only after qm set {vm.vm_id} --protection 0 "
+        "--skiplock 1. Turn protection on again afterwards."
+    )
 
 
 def build_isolated_node_error(nodes: Iterable[str]) -> ProxmoxError:

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ....cluster.guests.machines import CREATION_LOCKS
+from ....cluster.guests.saved_memory import runs_with_leftover_memory
+from ....cluster.history.lifetimes import get_lifetime
 from ....cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ....cluster.tasks.task_lists import CLUSTER_TASKS
 from ....models import BROKEN, FULL, FileSystem, Machine
@@ -17,6 +19,7 @@ from ...explanations.machines import (
     HA_STATES,
     PAUSED_STATES,
     build_orphaned_machines_error,
+    describe_leftover_memory,
     describe_migrated_copies,
     describe_qemu_state,
     format_qemu_state,
@@ -131,6 +134,16 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
         yield Finding(Severity.NOTICE, text)
 
 
+def check_leftover_memory(context: RuleContext) -> Iterator[Finding]:
+    """Report the running VMs whose resume has left their saved memory behind."""
+    history = context.fetch_history()
+    if history.is_empty:  # a resume may be running
+        return
+    for vm in context.fetch_machines():
+        if vm.lock and runs_with_leftover_memory(vm, get_lifetime(history, vm).tasks):
+            yield Finding(Severity.WARNING, describe_leftover_memory(vm))
+
+
 def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
     """Report the copies that remote migrations have left. Warn if a boot would start one."""
     history = context.fetch_history()
@@ -171,5 +184,6 @@ RULES = (
     Rule("machines", Topic.MACHINE, check_root_disk_usage),
     Rule("machines", Topic.STATUS, check_orphaned_machines),
     Rule("machines", Topic.STATUS, check_stale_locks, (CLUSTER_TASKS,)),
+    Rule("machines", Topic.STATUS, check_leftover_memory, (CLUSTER_TASKS,)),
     Rule("machines", Topic.STATUS, check_migrated_copies, (CLUSTER_TASKS,)),
 )
