@@ -220,6 +220,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         task.is_running,
         entry.is_waiting,
         entry.is_idle,
+        entry.may_be_idle,
         entry.may_be_by_ha,
         task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         task.type in HA_REQUEST_TYPES,

@@ -135,6 +135,8 @@ def _describe_task(formatter: NameFormatter, group: EntryGroup, task: Task) -> s
         return f"{actor} failed to {action}{format_task_error(group)}"
     if first.is_idle:
         return f"{actor} asked to {action}, but found {pronoun} stopped"
+    if first.may_be_idle:
+        return f"{actor} asked to {action}"
     if first.type == "qmreboot" and first.may_have_more and not first.subtasks:
         return f"{actor} asked to {action}"  # a missing task may have stopped the VM first
     if is_request:

@@ -2,9 +2,11 @@
 
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
+from itertools import takewhile
 
 from ...cluster.guests.excuses import fetch_excuse
 from ...cluster.guests.machines import ignore_backup_processes
+from ...cluster.guests.starts import had_no_effect
 from ...cluster.guests.unwanted_stops import (
     MAX_DATED_STOPS,
     fetch_machines_to_date,
@@ -13,14 +15,18 @@ from ...cluster.guests.unwanted_stops import (
 )
 from ...cluster.history.boots import fetch_boots, probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
-from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
+from ...cluster.history.lifetimes import MAX_HA_DELAY, Lifetime, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import Outage, fetch_outages
 from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
 from ...cluster.history.stop_times import RRD_TOLERANCE, StopWindow
 from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
-from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
+from ...cluster.tasks.task_lists import (
+    TYPES_LEAVING_MACHINE_STOPPED,
+    TaskHistory,
+    find_last_failed_start,
+)
 from ...models import Machine
 from ...text.times import DAY, HOUR
 from ...transport.endpoints import NODE_STATUS
@@ -88,8 +94,16 @@ def _link_machine_tasks(
             entry.time = request.start_time
             entry.may_be_by_ha = False
         if task.type in TYPES_LEAVING_MACHINE_STOPPED:
-            is_idle = task in fetch_run_history(scope.history, lifetime).idle_tasks
-            entry.is_idle = is_idle or (request or task) in late_stop_tasks
+            idle_tasks = fetch_run_history(scope.history, lifetime).idle_tasks
+            if task in idle_tasks or (request or task) in late_stop_tasks:
+                entry.may_be_idle = _follows_failed_start(lifetime, task)
+                entry.is_idle = not entry.may_be_idle
+
+
+def _follows_failed_start(lifetime: Lifetime, stop: Task) -> bool:
+    """Whether a start failed before a stop, but may have left the machine running."""
+    earlier = takewhile(lambda task: task != stop, lifetime.tasks)
+    return bool(find_last_failed_start(t for t in earlier if not had_no_effect(t.status)))
 
 
 def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:

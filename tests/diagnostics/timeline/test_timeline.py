@@ -21,6 +21,7 @@ from tests.support.events import (
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import replay_everyday, replay_state
+from tests.support.power_states import STOPPED, STORAGE_LOCK_ERROR
 from tests.support.replay import record_requests
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
@@ -570,3 +571,29 @@ def test_a_schedule_varies_by_a_tenth_of_a_day_at_most(ask, gaps, phrase):
     text = ask(*resets, tool="list_machines", name="100").text
     assert text.count("hard-reset VM 100") == (1 if phrase else 3)
     assert phrase in text
+
+
+@pytest.mark.parametrize(
+    ("starts", "was_off"),
+    [
+        ([("qmstart", STORAGE_LOCK_ERROR)], False),
+        ([("qmresume", STORAGE_LOCK_ERROR)], False),
+        ([("qmstart", "got timeout"), ("qmstart", "VM is locked (backup)")], False),
+        ([("qmstart", "start failed: QEMU exited with code 1")], True),
+        ([("qmstart", "got timeout"), ("qmstop", "OK")], True),
+        ([], True),
+    ],
+    ids=["start", "resume", "second start", "QEMU exited", "second stop", "no start"],
+)
+def test_a_stop_finds_a_vm_stopped_only_if_no_failed_start_may_have_run_it(
+    fetch_timeline, starts, was_off
+):
+    earlier = [
+        add_task_at(-HOUR + 60 * number, task_type, 100, status=status)
+        for number, (task_type, status) in enumerate(starts)
+    ]
+    hibernation = add_task_at(-2 * HOUR, "qmsuspend", 100)
+    stop = add_task_at(60, "qmstop", 100, seconds=0)
+    (line,) = fetch_timeline(STOPPED, hibernation, *earlier, stop, tool="list_machines", name="100")
+    ending = ", but found it stopped." if was_off else "."
+    assert line.endswith(f"{ALICE} asked to force-stop VM 100 (web){ending}")
