@@ -87,6 +87,7 @@ TARGET_WRITE_ERROR = re.compile(
 )
 # A hook script can run the same programs, but write elsewhere. Its first argument is the phase.
 HOOK_ERROR = re.compile(r"command '\S+ (job|backup|pre|post)-")
+JOB_END_ERROR = " job-end' failed"  # that phase follows the last guest (`exec_backup` in VZDump.pm)
 DEFAULT_DUMP_DIRECTORY = "/var/lib/vz/dump/"  # of the storage "local"
 UTC_OFFSET_STEPS = (30 * MINUTE, 15 * MINUTE)  # of nearly all time zones, and of the others
 MAX_RUNNING_HOOK_DELAY = 14 * MINUTE  # in a running task; it must be less than a step
@@ -164,6 +165,10 @@ class BackupLog(NamedTuple):
     def script(self) -> str:
         """The command's hook script. Without one, that of /etc/vzdump.conf runs."""
         return _find_first(SCRIPT_OPTION, [self.command]).strip("'")
+
+    @property
+    def has_failed_after_last_machine(self) -> bool:
+        return JOB_END_ERROR in str(self.task.status)
 
     @property
     def has_thaw_error(self) -> bool:

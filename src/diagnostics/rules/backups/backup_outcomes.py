@@ -172,6 +172,8 @@ def _find_failed_run_on_possible_node(
     have backed the machine up.
     """
     history = record.history
+    if last == NO_BACKUP and history.reader.nodes.keys() - history.indexes.keys():
+        return None  # all of its backups may be on an unread node
     runs = [log for log in record.logs if _is_unfinished_run(log, job, machine)]
     on_own_node = [log for log in runs if log.task.node == machine.node]
     for log in on_own_node or (runs if machine.managed else []):
@@ -232,7 +234,8 @@ def _has_run_too_long(history: TaskHistory, task: Task, job: BackupJob) -> bool:
 def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool:
     """Return True if a log belongs to the job's latest run, and that run may not have succeeded.
 
-    The run may have failed, may still be running, or may have a log that could not be fetched.
+    The run may have failed before it reached the machine, may still be running, or may have a log
+    that could not be fetched.
     """
     return (
         log.task.start_time >= job.last_due
@@ -240,6 +243,7 @@ def _is_unfinished_run(log: BackupLog, job: BackupJob, machine: Machine) -> bool
         # Another job can be due at the same time, and write to the same storage.
         and (not log.command or command_includes_machine(log, machine))
         and bool(log.error or log.fetch_error or log.task.is_running)
+        and not log.has_failed_after_last_machine
         and job.may_have_target_of(log)
     )
 

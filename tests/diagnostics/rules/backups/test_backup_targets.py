@@ -131,14 +131,15 @@ def test_a_job_without_storage_does_not_inherit_another_jobs_failure(call, task_
 
 
 def test_a_jobs_own_failure_is_preferred_to_a_later_one_on_another_storage(call):
-    own_log = "INFO: starting new backup job: vzdump 100 101 --quiet 1", f"TASK ERROR: {HOOK_ERROR}"
+    error = HOOK_ERROR.replace("job-end", "job-start")
+    own_log = "INFO: starting new backup job: vzdump 100 101 --quiet 1", f"TASK ERROR: {error}"
     answer = call(
         partial(add_job_without_storage, vmid="100,101"),
-        add_failed_backup(LAST_NIGHT, HOOK_ERROR, *own_log),
+        add_failed_backup(LAST_NIGHT, error, *own_log),
         add_failed_backup(LAST_NIGHT + 1, "could not activate storage 'nas': storage is disabled"),
     )
     (warning,) = (warning for warning in list_warnings(answer) if "VM 100" in warning)
-    assert HOOK_ERROR in warning
+    assert error in warning
 
 
 def test_the_storage_of_a_guests_disk_is_not_taken_for_the_target(call):

@@ -17,7 +17,7 @@ from tests.support.backup_nights import (
     backup_scenario,
     build_backup_recording,
 )
-from tests.support.events import START, forget_tasks_before
+from tests.support.events import ROOT, START, add_task_at, forget_tasks_before
 from tests.support.faults import STANDALONE
 from tests.support.mcp_client import call_tool
 from tests.support.overrides import set_machine, set_response, set_row
@@ -388,3 +388,72 @@ def test_another_nodes_error_does_not_stand_in_for_an_unknown_result(
 ):
     other = add_failed_backup(LAST_NIGHT, STORAGE_DOWN_ERROR, node="pve2")
     assert STORAGE_DOWN_ERROR not in " ".join(warn_about_stopped_guest(other, state))
+
+
+RECOVERED_FROM_PVE2 = (  # the cluster's list of recent tasks still has those of pve2
+    add_backup_task(LAST_NIGHT - DAY, 100, 300, node="pve2"),
+    add_backup_task(LAST_NIGHT, 100, 300, node="pve2"),
+    add_task_at(LAST_NIGHT + 5 * HOUR - START, "qmstart", 100, ROOT),
+    set_machine("qemu/100", hastate="started", uptime=7 * HOUR),
+)
+
+
+@pytest.mark.parametrize("call", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
+@pytest.mark.parametrize(
+    "unread",
+    [
+        set_row("/nodes", "node", "pve2", status="offline"),
+        set_response(TASK_LIST_PATH.format("pve2"), None, 500),
+    ],
+    ids=["offline", "unread"],
+)
+def test_a_recovered_guest_does_not_inherit_its_new_nodes_failed_run(
+    ask_in_the_morning, unread, call
+):
+    answer = ask_in_the_morning(*RECOVERED_FROM_PVE2, FAILED_ON_PVE1, unread, **call)
+    assert not re.search(r"Backup of [^:]*VM 100|VM 100 \(db\) has .* backup", answer.text)
+    assert (STORAGE_DOWN_ERROR in answer.text) is ("name" not in call)
+
+
+def test_a_stopped_guest_of_ha_gets_the_error_of_its_first_backup(ask_in_the_morning):
+    answer = ask_in_the_morning(
+        add_task_at(LAST_NIGHT - 3 * HOUR - START, "qmshutdown", 100, node="pve2"),
+        set_machine("qemu/100", status="stopped", hastate="stopped"),
+        FAILED_ON_PVE1,
+        PVE2_BACKUP,
+        name="100",
+    )
+    (warning,) = list_warnings(answer)
+    assert warning.startswith('WARNING: Backup of VM 100 (db) to storage "nas" failed')
+    assert STORAGE_DOWN_ERROR in warning
+
+
+def fail_in_hook(phase, *vm_ids, node):
+    error = f"command '/usr/local/bin/hook.sh {phase}' failed: exit code 1"
+    end = f"ERROR: Backup job failed - {error}", f"TASK ERROR: {error}"
+    return add_backup_task(LAST_NIGHT, *vm_ids, node=node, status=error, end=end)
+
+
+@pytest.mark.parametrize("call", [{}, {"name": "100"}], ids=str)
+def test_a_failure_after_another_nodes_last_guest_does_not_hide_a_missed_run(
+    warn_about_stopped_guest, call
+):
+    (warning,) = warn_about_stopped_guest(fail_in_hook("job-end", 300, node="pve2"), **call)
+    assert "that run was missed" in warning
+
+
+def test_a_failure_after_the_last_guest_is_not_that_of_a_guest_left_out(ask_in_the_morning):
+    run = fail_in_hook("job-end", *PVE1_MACHINES[1:], node="pve1")
+    warnings = list_warnings(ask_in_the_morning(*PREVIOUS_BACKUPS, run, name="100"))
+    (warning,) = (text for text in warnings if "VM 100" in text)
+    assert "that run was missed" in warning
+
+
+@pytest.mark.parametrize("moves", [[], [MOVED_BY_HA]], ids=["stayed", "moved"])
+def test_a_stopped_guest_gets_the_error_of_a_hook_that_fails_on_all_nodes(
+    warn_about_stopped_guest, moves
+):
+    runs = (fail_in_hook("job-start", node=node) for node in ("pve1", "pve2"))
+    (warning,) = warn_about_stopped_guest(*runs, *moves, name="100")
+    assert "job-start' failed" in warning
+    assert "missed" not in warning
