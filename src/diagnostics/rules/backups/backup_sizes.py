@@ -56,5 +56,5 @@ def _compare_with_usage(backup_storage: BackupStorage, total: int) -> str:
         return "Older backups can take further space."
     return (
         f"The storage uses only {format_file_size(used)}, so archives may have been moved, deleted "
-        "or compressed."
+        "or compressed, or may be on a disk that is not mounted."
     )

@@ -34,7 +34,8 @@ from .next_backups import Need, choose_archives, probe_in_use, probe_next_backup
 MIN_GROWTH_RATIO = 0.8  # of the archives' sum
 GAP_LABEL = "whether the backups' retention fits"
 ADVICE = (
-    "Add space, or lower the retention while backups still fit. Lowering it deletes older backups."
+    "Any other data there needs room too. Add space, or lower the retention while backups still "
+    "fit. Lowering it deletes older backups."
 )
 
 
@@ -56,8 +57,9 @@ def check_retention_size(record: BackupRecord, backup_storage: BackupStorage) ->
     owners = inflect(archives, archives[0].machine.short, pluralize(len(archives), "machine"))
     text = (
         f"The backups of {owners} will probably outgrow {format_storage_location(storage)}, unless "
-        "something else removes old ones: at their last sizes, their retention needs about "
-        f"{format_bytes(size)}, more than the storage's size of {format_bytes(storage.total)}."
+        "something else removes or compresses them: at their last sizes, their retention needs "
+        f"about {format_bytes(size)}, more than the storage's size of "
+        f"{format_bytes(storage.total)}."
     )
     return Finding(Severity.NOTICE, f"{text} {ADVICE}")
 

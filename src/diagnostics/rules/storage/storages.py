@@ -62,6 +62,7 @@ from ....text.formatting import (
 )
 from ....text.names import format_storage_names
 from ....text.sanitize import quote
+from ....text.times import DAY, WEEK
 from ....transport.endpoints import RESOURCES
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
@@ -78,6 +79,9 @@ EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below 
 # A storage can still hold disks that no configuration lists, such as those of a destroyed guest.
 NO_CONFIGURED_DISKS = "No guest's configuration has a disk on it."
 NO_DISK_CONTENT = "It allows no guest disks."
+NEW_JOB_ADVICE = (
+    "If a backup job is new, pruning may end its growth, so check whether its retention fits."
+)
 UNREADABLE_STORAGE_ADVICE = (
     "Its status could not be read, so check that its server or disk works before using it."
 )
@@ -361,6 +365,16 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
             f"The usage of {name} itself has not grown enough to explain this forecast, so check "
             "what else uses the space."
         )
+    if _may_be_filled_by_new_job(forecast):
+        yield NEW_JOB_ADVICE
+
+
+def _may_be_filled_by_new_job(forecast: Forecast) -> bool:
+    """Until a backup job reaches its retention, its growth looks like one that never ends."""
+    storage = forecast.storage
+    is_recent = storage.growth is not None and storage.growth.days < WEEK / DAY
+    is_for_backups = "backup" in storage.content and not holds_guest_disks(storage)
+    return is_recent and is_for_backups and not forecast.is_filled_by_others
 
 
 def _choose_subject(shortage: Shortage) -> str:

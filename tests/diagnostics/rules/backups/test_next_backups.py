@@ -335,7 +335,10 @@ def test_a_lone_archive_without_a_retention_promises_no_pruning(run):
     [
         (
             9,
-            "The storage uses only 9.0 GiB, so archives may have been moved, deleted or compressed",
+            (
+                "The storage uses only 9.0 GiB, so archives may have been moved, deleted or "
+                "compressed, or may be on a disk that is not mounted."
+            ),
         ),
         (292, "The storage uses only 292.0 GiB"),
         (293, "Older backups can take further space."),

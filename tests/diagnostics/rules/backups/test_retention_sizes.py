@@ -26,9 +26,9 @@ from tests.support.tasks import DAY, HOUR
 
 NOTICE = (
     'NOTICE: The backups of 3 machines will probably outgrow storage "usb" on pve, unless '
-    "something else removes old ones: at their last sizes, their retention needs about 1.4 TiB, "
-    "more than the storage's size of 1000.0 GiB. Add space, or lower the retention while backups "
-    "still fit. Lowering it deletes older backups."
+    "something else removes or compresses them: at their last sizes, their retention needs about "
+    "1.4 TiB, more than the storage's size of 1000.0 GiB. Any other data there needs room too. Add "
+    "space, or lower the retention while backups still fit. Lowering it deletes older backups."
 )
 SIZES = {100: 30, 101: 60, 200: 10}
 

@@ -119,3 +119,38 @@ def test_after_a_clean_up_only_the_peak_is_said_to_have_grown(replay, step):
     answer = replay(*fill("local-lvm", 1000, used_at, step))
     assert re.search(r"600\.0 GiB free, peak usage grew [\d.]+ GiB in the last ", answer.text)
     assert find_storage(answer, "local-lvm")["growth"]["is_of_peaks"]
+
+
+def fill_by_new_job(step):
+    return fill("usb", 196, lambda age: 117 - 39 * min(count_nights(age), 3), step)
+
+
+@pytest.mark.parametrize("tool", ["list_storage", "list_infrastructure"])
+def test_a_new_jobs_growth_is_a_warning_that_mentions_pruning(replay, step, tool):
+    state = *fill_by_new_job(step), set_storage("usb", content="backup,iso")
+    (problem,) = list_space_problems(replay(*state, tool=tool))
+    assert problem.startswith('WARNING: Storage "usb"')
+    assert "It will be full in about " in problem
+    assert "If a backup job is new, pruning may end its growth, so check whether its" in problem
+
+
+@pytest.mark.parametrize("content", ["backup,images", "iso"])
+def test_pruning_is_mentioned_only_for_a_storage_of_backups(replay, step, content):
+    state = *fill_by_new_job(step), set_storage("usb", content=content)
+    (problem,) = list_space_problems(replay(*state))
+    assert "It will be full in about " in problem
+    assert "pruning" not in problem
+
+
+def test_pruning_is_not_mentioned_after_weeks_of_growth(replay, step):
+    state = fill("usb", 1000, lambda age: 800 - 100 * ((age + 5 * DAY) // (7 * DAY)), step)
+    (problem,) = list_space_problems(replay(*state, set_storage("usb", content="backup")))
+    assert "in the last 21 days, in steps" in problem
+    assert "pruning" not in problem
+
+
+def test_pruning_is_not_mentioned_if_other_data_takes_the_space(replay, step):
+    state = set_history("usb", lambda age: (700 + 30 * age / DAY, 600), step)
+    (problem,) = list_space_problems(replay(*state, set_storage("usb", content="backup")))
+    assert "check what else uses the space" in problem
+    assert "pruning" not in problem
