@@ -92,7 +92,9 @@ class _Entry:
 
     @property
     def problem_response(self) -> Any:
-        """The latest response if it reports a problem, such as a failing disk. Otherwise None."""
+        """The latest response if it reports a problem and may stand in. Otherwise None."""
+        if not self.endpoint.may_stand_in:
+            return None
         if not is_answered(self.request.response):
             return self.request.known_problem
         response = self.request.response.result()

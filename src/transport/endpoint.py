@@ -45,6 +45,7 @@ class Endpoint[T]:
         shows_problem: Tests whether a response shows a problem. Such a response is not reused.
         shows_lasting_problem: The same for a problem that need not be checked at every call. Such
             a response is reused. Both kinds stand in for a later one that is lost or withheld.
+        may_stand_in: False if the problems can wait, so that an old response never stands in.
         slow_after: A response that shows a problem is reused for a while if it took more seconds.
         follow_up: Called with the Api, the node and each new response, before it is parsed. It can
             start requests that may be sent only together with this one.
@@ -62,6 +63,7 @@ class Endpoint[T]:
     parse: Callable[[Any], T] = lambda data: data
     shows_problem: Callable[[Any], bool] = lambda response: False
     shows_lasting_problem: Callable[[Any], bool] = lambda response: False
+    may_stand_in: bool = True
     slow_after: float = math.inf
     follow_up: Callable[[Any, str, Any], None] | None = None
 

@@ -298,6 +298,10 @@ class ClusterReader:
         request = self._start_request(endpoint.for_node(node)).request
         return request.cache_age if is_answered(request.response) else None
 
+    def get_response_time(self, endpoint: Endpoint[Any], node: str = "") -> float:
+        """Return the time that a fetched response is from. One that stands in can be days old."""
+        return self.now - self.api.cache.get_response_age(endpoint.for_node(node))
+
     def shares_earlier_request(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         """Whether an earlier call has sent this request, even if it is still pending."""
         return self._start_request(endpoint.for_node(node)).request.cache_age is not None

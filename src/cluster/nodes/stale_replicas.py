@@ -16,7 +16,7 @@ from ..backups.replication import (
     parse_last_sync,
     parse_vm_id,
 )
-from ..guests.replication_jobs import ReplicationJob, is_failing
+from ..guests.replication_jobs import REPLICATION_STATUS, ReplicationJob, is_failing
 from .ha_rules import fetch_ha_targets
 from .reboot_impact import probe_ha_ignores_machines
 
@@ -58,7 +58,8 @@ def fetch_stale_replicas(
     replicas = []
     for node, job in statuses:
         machine = machines_by_id.get(parse_vm_id(job))
-        if machine and (is_failing(job) or is_overdue(job, reader.now)):
+        status_time = reader.get_response_time(REPLICATION_STATUS, node)
+        if machine and (is_failing(job) or is_overdue(job, status_time)):
             state = JobState.FAILING if is_failing(job) else JobState.OVERDUE
             replicas.append(StaleReplica(machine, node, job, state, parse_last_sync(job)))
 

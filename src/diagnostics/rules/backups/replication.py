@@ -10,7 +10,7 @@ from ....cluster.backups.replication import (
     parse_last_sync,
     parse_vm_id,
 )
-from ....cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
+from ....cluster.guests.replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob
 from ....cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
 from ....cluster.tasks.failure_reasons import fetch_failure_reasons, normalize_error
 from ....text.formatting import (
@@ -51,7 +51,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
 
     def get_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
         error = normalize_error(errors.get(_build_path(replica), ""), replica.machine.vm_id)
-        return _choose_severity(replica, reader.now), replica.state, error
+        return _choose_severity(reader, replica), replica.state, error
 
     for (severity, state, _), group in group_by(replicas, get_group_key).items():
         text = join_present(
@@ -70,10 +70,11 @@ def _build_path(replica: StaleReplica) -> str:
     return f"nodes/{replica.node}/replication/{replica.job.get('id')}"
 
 
-def _choose_severity(replica: StaleReplica, now: float) -> Severity:
-    if has_retries_left(replica.job, now):  # a nightly job's data is a day old at each sync
+def _choose_severity(reader: ClusterReader, replica: StaleReplica) -> Severity:
+    status_time = reader.get_response_time(REPLICATION_STATUS, replica.node)
+    if has_retries_left(replica.job, status_time):  # a nightly job's data is a day old at each sync
         return Severity.WARNING
-    is_old = replica.last_sync and replica.last_sync < now - DAY
+    is_old = replica.last_sync and replica.last_sync < status_time - DAY
     if is_old and replica.is_used_by_ha and replica.state is not JobState.DISABLED:
         return Severity.CRITICAL
     return Severity.WARNING

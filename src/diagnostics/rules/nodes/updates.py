@@ -54,6 +54,7 @@ PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
     timeout=8.0,
     cache_ttl=Ttl.PACKAGES,
     shows_problem=lambda rows: _shows_problem(parse_rows(rows)),
+    may_stand_in=False,
     slow_after=2.0,
 )
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
@@ -12,7 +13,7 @@ from tests.support.overrides import (
     use_health_recording,
 )
 from tests.support.periods import replay_everyday
-from tests.support.scenarios import NOW, Scenario, infrastructure_scenario
+from tests.support.scenarios import NOW, Scenario, healthy_recording, infrastructure_scenario
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import assert_golden, assert_no_findings
 
@@ -305,3 +306,43 @@ def test_a_stale_replica_is_not_called_the_best_case_beside_a_current_one(ask):
     (problem,) = list_replication_problems(answer)
     assert f"{FAILOVER} data that is 5 days old. If that works, all later writes" in problem
     assert "at best" not in problem
+
+
+FAILING = {"error": "no tunnel IP received", "fail_count": 1, "last_try": NOW - 60}
+
+
+def list_findings_days_into_an_outage(patch, first_job, second_job, *overrides):
+    """Return the findings on replication when pve1's last status is three days old."""
+    second = {"id": "102-0", "guest": 102}
+    jobs = set_response("/cluster/replication", [JOB, JOB | second])
+    statuses = set_response(STATUS, [SYNCED | first_job, SYNCED | second | second_job])
+    cluster = ChangingCluster(healthy_recording(jobs, statuses, *overrides))
+    cluster.start(patch)
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(3 * DAY)
+    cluster.before[STATUS] = {"status": 595, "reason": "Connection refused"}
+    overview = client.get_overview()
+    assert "any figures shown are 3 days old" in " ".join(overview.not_seen)
+    return [line for line in overview.attention if "replication job" in line]
+
+
+def test_a_healthy_job_in_an_old_status_does_not_become_overdue(monkeypatch):
+    (finding,) = list_findings_days_into_an_outage(monkeypatch, FAILING, {})
+    assert finding.startswith("WARNING: A replication job is failing")
+    assert "VM 102" not in finding
+
+
+def test_the_failing_and_overdue_jobs_of_an_old_status_stay(monkeypatch):
+    overdue = {"last_sync": NOW - 2 * DAY, "next_sync": NOW - 2 * DAY + 900}
+    findings = " ".join(list_findings_days_into_an_outage(monkeypatch, FAILING, overdue))
+    assert "Affected: VM 100 (web) from pve1" in findings
+    assert "A replication job is more than a day overdue: VM 102" in findings
+
+
+@pytest.mark.parametrize(("age", "level"), [(300, "WARNING"), (2 * DAY, "CRITICAL")])
+def test_a_failing_job_in_an_old_status_keeps_its_level(monkeypatch, age, level):
+    job = FAILING | {"last_sync": NOW - age}
+    findings = list_findings_days_into_an_outage(monkeypatch, job, {}, put_under_ha)
+    (finding,) = (line for line in findings if "is failing" in line)
+    assert finding.startswith(f"{level}: ")

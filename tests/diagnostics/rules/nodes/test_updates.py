@@ -1,5 +1,6 @@
 """Test that pending updates and failed package index updates are reported."""
 
+import re
 from datetime import datetime
 
 import pytest
@@ -332,3 +333,22 @@ def test_several_nodes_are_updated_and_rebooted_one_at_a_time(ask, has_several_n
     assert "reboot advice (list_machines with that node)" in kernel
     assert "convenient" not in kernel
     assert "unless an older one is pinned" in kernel
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [{"status": 595, "reason": "Connection refused"}, {"status": 200, "hangs": True}],
+    ids=["unreachable", "hanging"],
+)
+def test_an_old_package_list_does_not_stand_in(monkeypatch, fault):
+    cluster = ChangingCluster(healthy_recording(use_health_recording("updates", "updates wait")))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "Updates are available on pve1" in " ".join(client.get_overview().attention)
+    cluster.clock.sleep(3 * DAY)
+    cluster.before[PACKAGES] = fault
+    overview = client.get_overview()
+    assert not re.search("Updates are available|Kernel", " ".join(overview.attention))
+    assert "no updates on pve1" not in " ".join(overview.good_news)
+    (gap,) = (line for line in overview.not_seen if "updates" in line)
+    assert "figures shown" not in gap
