@@ -244,7 +244,8 @@ def _fetch_last_stops(
     else:
         selected = fetch_machines_to_date(history, undated)
     stops += fetch_last_stops(history, selected, timeframes)
-    return list({stop.machine.vm_id: stop for stop in stops}.values())
+    # A stop remains an event, even if a failed start may have run the container since.
+    return list({stop.machine.vm_id: stop.outdated or stop for stop in stops}.values())
 
 
 def _choose_event_type(history: TaskHistory, stop: Stop) -> InferredEvent | None:

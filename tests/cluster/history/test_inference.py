@@ -3,6 +3,8 @@
 Times are given in seconds after START (18:00 UTC). The tools are called about an hour later.
 """
 
+import re
+
 import pytest
 
 from tests.support.baseline import GUEST_MEMORY
@@ -133,6 +135,38 @@ def test_a_node_that_lists_its_tasks_after_a_bulk_shutdown_did_not_go_offline(as
     ).text
     assert "root@pam ran a bulk shutdown on pve2" in text
     assert "went offline" not in text
+
+
+def crash_and_fail_to_start(error):
+    return (
+        add_task_at(-2 * DAY, "vzstart", 201),
+        add_rrd_gap("pve1/lxc/201", FOUR_AM, 2 * HOUR, {"maxcpu": 1}),
+        add_task_at(NINE_AM, "vzstart", 201, status=error),
+    )
+
+
+NO_PID = "unable to get PID for CT 201 (not running?)"
+
+
+@pytest.mark.parametrize("error", [NO_PID, "startup for container '201' failed"])
+@pytest.mark.parametrize(
+    "call", [{}, NIGHT, {"tool": "list_machines", "name": "201", "since": "03:00"}], ids=str
+)
+def test_a_crash_is_listed_whatever_the_error_of_a_later_start(ask, call, error):
+    answer = ask(*crash_and_fail_to_start(error), **call)
+    assert re.search("About 04:00 CT 201 .* stopped without a Proxmox task", answer.text)
+
+
+@pytest.mark.parametrize(
+    ("error", "off_since"),
+    [(NO_PID, None), ("startup for container '201' failed", START + FOUR_AM)],
+)
+def test_a_container_is_not_off_since_its_crash_if_a_later_start_may_have_run_it(
+    ask, error, off_since
+):
+    answer = ask(*crash_and_fail_to_start(error), tool="list_machines", name="201")
+    assert answer.data["machines"][0].get("off_since") == off_since
+    assert ("Stopped since" in answer.text) is bool(off_since)
 
 
 def test_a_start_that_failed_but_worked_is_a_run(ask):
