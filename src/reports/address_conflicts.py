@@ -1,12 +1,14 @@
-"""Report the listed machines whose IP or MAC address is also configured on a running guest.
+"""Report the listed machines whose IP or MAC address also belongs to a running guest.
 
-Proxmox allows that, and restored or cloned guests often have the original's addresses. Only the
-configured addresses are compared, so no result rules a conflict out.
+Proxmox allows that, and restored or cloned guests often have the original's addresses. No result
+rules a conflict out.
 
 Known limits:
 
-- Only addresses on the same bridge name and VLAN tag are compared. That omits DHCP leases,
-  addresses set inside a guest, paused or frozen guests, the nodes, and other devices.
+- Only addresses on the same bridge name and VLAN tag are compared. That omits paused or frozen
+  guests, the nodes, and other devices.
+- A DHCP lease, or an address set inside a guest, counts only if running guests on one node report
+  it. One of them must have it configured, or as the only IPv4 address of its only network device.
 - A running machine is compared only with the listed ones. In a list of more than three, only IP
   addresses count, and only if guests on one node also report them.
 - The stopped machines are also compared with up to 30 other running guests, beginning with those of
@@ -15,10 +17,9 @@ Known limits:
   a machine with a static IP address.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
 from functools import partial
-from itertools import chain, combinations, takewhile
+from itertools import chain, combinations, starmap, takewhile
 from typing import NamedTuple
 
 from ..cluster.guests.agent import fetch_addresses
@@ -54,16 +55,27 @@ class StartConflict(NamedTuple):
         )
 
 
+class ReportedAddress(NamedTuple):
+    """An IP address that a running guest reports, and a network that it may be on."""
+
+    machine: Machine
+    config: GuestConfig
+    network: str
+    address: str
+    is_own: bool  # configured, or the only IPv4 address of the guest's only network device
+
+
 def fetch_address_conflicts(selection: Selection) -> Details:
-    """Compare the running machines of a list with details. A short list also warns of starts."""
+    """Compare the running machines of a list with details. A short list also warns of starts.
+
+    The machines must have their addresses.
+    """
     reader = selection.reader
     running = fetch_machines_with_configs(
         reader, [machine for machine in selection.live if machine.status == "running"]
     )
-    if selection.has_few_machines:
-        findings = list(_check_running_machines(running))
-    else:
-        findings = list(_check_reported_addresses(reader, running))
+    findings = list(_check_running_machines(running)) if selection.has_few_machines else []
+    findings += _check_reported_addresses(selection, running)
     if selection.has_many_machines:
         return Details(findings=findings)
     for conflict in fetch_start_conflicts(selection):
@@ -96,35 +108,46 @@ def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text)
 
 
-def _check_reported_addresses(reader: ClusterReader, running: GuestConfigs) -> Iterator[Finding]:
-    """Warn of each IP address that several guests have in their configurations, and also report.
+def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> Iterator[Finding]:
+    """Warn of each IP address that several guests report, if one of them has it as its own.
 
-    Either alone is common: a clone keeps unused cloud-init settings, and keepalived or CARP share
-    an address on purpose. Bridges of one name on different nodes can be separate networks.
+    A clone keeps unused cloud-init settings, and keepalived or CARP share a further address on
+    purpose. Bridges of one name on different nodes can be separate networks.
     """
-    guests_by_address: dict[tuple[str, str, str], list[Machine]] = defaultdict(list)
-    for machine, config in running:
-        for network, address in _list_ip_addresses(config):
-            guests_by_address[machine.node, network, address].append(machine)
-    for (node, network, address), guests in guests_by_address.items():
-        if len(guests) < 2:
-            continue
-        responses = fetch_addresses(reader, guests)  # the details have requested these already
-        reported = {vm_id: ips for vm_id, ips in responses.items() if isinstance(ips, tuple)}
-        holders = [guest for guest in guests if address in reported.get(guest.vm_id, ())]
-        if len(holders) > 1:
+    reports = _fetch_reported_addresses(selection.reader, running)
+    groups = group_by(reports, lambda report: (report.machine.node, report.network, report.address))
+    for (node, network, address), group in groups.items():
+        pairs = combinations((report.config for report in group), 2)
+        if selection.has_few_machines and all(starmap(_describe_shared_addresses, pairs)):
+            continue  # `_check_running_machines` warns of these guests
+        if len(group) > 1 and any(report.is_own for report in group):
             text = (
-                f"{join_machine_names(holders)} are running on {node}, and each is configured with "
-                f"IP address {address} on {network} and reports it. This can be an address "
-                "conflict. Check their network settings."
+                f"{join_machine_names(report.machine for report in group)} are running on {node} "
+                f"and connected to {network}, and each reports IP address {address}. This can be "
+                "an address conflict. Check their network settings, also inside the guests."
             )
             yield Finding(Severity.WARNING, text)
 
 
-def _list_ip_addresses(config: GuestConfig) -> list[tuple[str, str]]:
-    """Return the distinct pairs of a connected interface's network and a static IP address."""
-    connected = (interface for interface in config.interfaces if interface.is_connected)
-    return sorted({(i.network, address) for i in connected for address in i.ip_addresses})
+def _fetch_reported_addresses(
+    reader: ClusterReader, running: GuestConfigs
+) -> Iterator[ReportedAddress]:
+    """Yield each address once for every network that it may be on."""
+    # These guests have responded to the details' requests, but a row may omit some addresses.
+    responses = fetch_addresses(reader, [machine for machine, _ in running if machine.addresses])
+    for machine, config in running:
+        addresses = responses.get(machine.vm_id)
+        if not isinstance(addresses, tuple):
+            continue
+        # Older nodes list only the last address of a container's interface.
+        unlisted = config.ip_addresses if machine.type == "lxc" else ()
+        ipv4 = {address for address in (*addresses, *unlisted) if ":" not in address}
+        for address in addresses:
+            configured = [i for i in config.interfaces if address in i.ip_addresses]
+            networks = {i.network for i in configured or config.interfaces if i.is_connected}
+            is_own = bool(configured) or (len(config.interfaces) == 1 and ipv4 == {address})
+            for network in sorted(networks):
+                yield ReportedAddress(machine, config, network, address, is_own)
 
 
 def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:

@@ -107,9 +107,10 @@ def fetch_details(selection: Selection) -> Details:
     for worker in workers:
         details.merge(worker.result())
     if selection.is_detailed:
-        details.merge(run_fetcher(fetch_boot_order_note, selection.with_details(details)))
+        with_addresses = selection.with_details(details)
+        details.merge(run_fetcher(fetch_boot_order_note, with_addresses))
         # The searches come after the rules, whose requests they could otherwise crowd out.
-        details.merge(run_fetcher(fetch_address_conflicts, selection, "address conflicts"))
+        details.merge(run_fetcher(fetch_address_conflicts, with_addresses, "address conflicts"))
     if selection.has_reboot_advice:
         outcomes = _run_advice_fetcher(fetch_reboot_outcome_details, selection)
         details.merge(_run_advice_fetcher(fetch_reboot_impact_details, selection))

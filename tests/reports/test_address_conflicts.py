@@ -313,8 +313,8 @@ def set_running_pair(original=STATIC, copy=STATIC):
 
 
 DUPLICATE = (
-    "WARNING: {} are running on pve1, and each is configured with IP address 10.0.0.53 on {} and "
-    "reports it. This can be an address conflict. Check their network settings."
+    "WARNING: {} are running on pve1 and connected to {}, and each reports IP address 10.0.0.53. "
+    "This can be an address conflict. Check their network settings, also inside the guests."
 )
 PAIR = "CT 200 (dns), CT 204 (dns2)"
 FIVE_TAGGED = [
@@ -344,10 +344,43 @@ def test_the_warning_names_the_vlan(ask):
     assert list_conflicts(answer) == [DUPLICATE.format(PAIR, "vmbr0 VLAN 20")]
 
 
+def set_reporting_vm(vm_id, *addresses, interface="ens18", **options):
+    vm = set_vm(vm_id, f"web{vm_id}", "running", mac=f"BC:24:11:00:01:{vm_id:02X}", **options)
+    return *vm, set_guest_agent_data(vm_id, [build_interface(interface, *addresses)])
+
+
+@pytest.mark.parametrize("arguments", [{"details": True}, {"name": "web1"}], ids=str)
+@pytest.mark.parametrize(
+    "second",
+    [
+        set_reporting_vm(102, "10.0.0.53", "fd00::2"),
+        set_reporting_vm(102, "10.0.0.52", "10.0.0.53"),
+        set_reporting_vm(102, "10.0.0.53", "10.0.1.1", net1="bridge=vmbr1"),
+    ],
+    ids=["its only address", "a further address", "two devices"],
+)
+@pytest.mark.parametrize("cloud_init", [{}, {"ipconfig0": "ip=10.0.0.9/24"}], ids=str)
+def test_a_vms_only_address_conflicts_although_it_is_set_inside(ask, cloud_init, second, arguments):
+    first = set_reporting_vm(100, "10.0.0.53", "fd00::1", **cloud_init)
+    answer = ask(*first, *second, tool="list_machines", **arguments)
+    assert list_conflicts(answer) == [DUPLICATE.format("VM 100 (web100), VM 102 (web102)", "vmbr0")]
+
+
+@pytest.mark.parametrize("original", [STATIC, DHCP], ids=["static", "DHCP"])
+def test_a_lease_conflicts_with_the_same_address_of_another_container(ask, original):
+    answer = ask(*set_running_pair(original, DHCP), tool="list_machines", details=True)
+    assert list_conflicts(answer) == [DUPLICATE.format(PAIR, "vmbr0")]
+
+
+@pytest.mark.parametrize("interface", ["clat", "CloudflareWARP", "wgcf", "pterodactyl0"])
+def test_the_address_of_an_internal_interface_is_neither_shown_nor_a_conflict(ask, interface):
+    first, second = (set_reporting_vm(i, "172.16.0.2", interface=interface) for i in (100, 102))
+    assert "172.16.0.2" not in ask(*first, *second, tool="list_machines", name="web1").text
+
+
 ORIGINAL = *set_original(STATIC), report(200, "10.0.0.53")
 NO_DUPLICATE = {
     "keepalived": set_running_pair(STATIC.replace(".53", ".51"), STATIC.replace(".53", ".52")),
-    "configured on only one": set_running_pair(copy=DHCP),
     "reported by only one": (*set_running_pair(), report(204, "10.0.0.54")),
     "a silent agent": (*ORIGINAL, *CLOUD_INIT_VM, silence_guest_agent(100)),
     "another VLAN": set_running_pair(copy=f"{STATIC},tag=20"),
@@ -361,7 +394,26 @@ NO_DUPLICATE = {
     "a disconnected copy": set_running_pair(copy=f"{STATIC},link_down=1"),
     "a stopped copy": (*ORIGINAL, *set_copy(STATIC)),
     "its own two interfaces": (*set_original(STATIC, STATIC), report(200, "10.0.0.53")),
-    "only a MAC address": set_running_pair(DHCP, DHCP),
+    "a further address of two VMs": (
+        *set_reporting_vm(100, "10.0.0.51", "10.0.0.53"),
+        *set_reporting_vm(102, "10.0.0.52", "10.0.0.53"),
+    ),
+    "a disconnected VM": (
+        *set_reporting_vm(100, "10.0.0.53"),
+        *set_reporting_vm(102, "10.0.0.53", net0="bridge=vmbr0,link_down=1"),
+    ),
+    "two VMs with a second device": (
+        *set_reporting_vm(100, "10.0.0.53", net1="bridge=vmbr1"),
+        *set_reporting_vm(102, "10.0.0.53", net1="bridge=vmbr2"),
+    ),
+    "configured on the other guest's second bridge": (
+        *ORIGINAL,
+        *set_reporting_vm(100, "10.0.0.53", net1="bridge=vmbr1", ipconfig1="ip=10.0.0.53/24"),
+    ),
+    "only an IPv6 address": (
+        *set_reporting_vm(100, "fd00::53"),
+        *set_reporting_vm(102, "fd00::53"),
+    ),
 }
 
 
@@ -377,5 +429,5 @@ def test_a_short_list_keeps_its_one_warning(look_up):
 
 @pytest.mark.parametrize("details", [True, False])
 def test_a_duplicate_address_costs_no_request(list_requests, details):
-    usual = list_requests(*set_running_pair(copy=DHCP), details=details)
+    usual = list_requests(*NO_DUPLICATE["keepalived"], details=details)
     assert sorted(list_requests(*set_running_pair(), details=details)) == sorted(usual)

@@ -24,8 +24,10 @@ NO_AGENT_ERROR = "guest agent is not running"
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
+# So do the tunnels of Cloudflare WARP and of 464XLAT (clat).
 INTERNAL_INTERFACE_PATTERN = re.compile(
-    r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus"
+    r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus|pterodactyl"
+    r"|clat|CloudflareWARP|wgcf"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
 READ_ONLY_FILE_SYSTEMS = ("cd9660", "cdfs", "erofs", "iso9660", "squashfs", "udf")
