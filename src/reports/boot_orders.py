@@ -5,20 +5,32 @@ from ..text.formatting import inflect
 from ..text.names import format_names_or_ids
 from .selection import Details, Selection
 
+UNUSED_DISK_ADVICE = "If an unused disk has the operating system, first attach it under Hardware."
+# A reboot asks the guest to shut down, and waits for that (`vm_reboot` in QemuServer.pm).
+RESTART_ADVICE = (
+    "If a running VM's console shows that it has not booted, a corrected order needs a forced stop "
+    "and a start, because the firmware ignores a reboot."
+)
+
 
 def fetch_boot_order_note(selection: Selection) -> Details:
     """The machines must have their addresses: a VM that reports one has booted from somewhere."""
     silent = [m for m in selection.live if m.type == "qemu" and not (m.template or m.addresses)]
-    vms = [
-        vm
+    affected = [
+        (vm, config)
         for vm, config in fetch_machines_with_configs(selection.reader, silent)
         if config.is_complete and config.lacks_disk_in_boot_order
     ]
-    if not vms:
+    if not affected:
         return Details()
+    vms = [vm for vm, _ in affected]
     note = (
         f"No disk or inserted CD is in the boot order of {format_names_or_ids(vms)}. Unless "
         f"{inflect(vms, 'it is', 'they are')} meant to boot from the network, check Options > "
         "Boot Order."
     )
+    if any(config.unused_disks for _, config in affected):
+        note += f" {UNUSED_DISK_ADVICE}"
+    if not all(vm.is_off for vm in vms):
+        note += f" {RESTART_ADVICE}"
     return Details(notes=[note])

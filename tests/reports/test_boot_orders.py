@@ -11,7 +11,13 @@ NOTE = (
     "No disk or inserted CD is in the boot order of VM 100 (web). Unless it is meant to boot from "
     "the network, check Options > Boot Order."
 )
+ATTACH = "If an unused disk has the operating system, first attach it under Hardware."
+RESTART = (
+    "If a running VM's console shows that it has not booted, a corrected order needs a forced stop "
+    "and a start, because the firmware ignores a reboot."
+)
 DISK = "local-lvm:vm-100-disk-0,size=32G"
+UNUSED_DISK = "local-lvm:vm-100-disk-1"
 PASSED_THROUGH_DISK = "/dev/disk/by-id/ata-ST4000VN008,size=3726G"
 # As after a disk was imported into a VM that had been created without one.
 IMPORTED = {
@@ -40,8 +46,14 @@ def look_up(ask):
 @pytest.mark.parametrize("arguments", [{"name": "100"}, {"details": True}], ids=str)
 def test_a_list_with_details_has_the_note(look_up, arguments):
     answer = look_up(set_config(), **arguments)
-    assert NOTE in list_section(answer, "Notes")
-    assert NOTE in answer.data["notes"]
+    assert f"{NOTE} {RESTART}" in list_section(answer, "Notes")
+    assert f"{NOTE} {RESTART}" in answer.data["notes"]
+
+
+@pytest.mark.parametrize("disk", [None, DISK], ids=["alone", "beside an empty disk"])
+def test_an_unused_disk_may_have_to_be_attached_first(look_up, disk):
+    answer = look_up(set_config(scsi0=disk, unused0=UNUSED_DISK))
+    assert f"{NOTE} {ATTACH} {RESTART}" in answer.data["notes"]
 
 
 WITHOUT_BOOT_DISK = {
@@ -59,9 +71,9 @@ def test_other_devices_do_not_stand_in_for_a_disk(look_up, state):
     assert NOTE in look_up(set_config(**WITHOUT_BOOT_DISK[state])).text
 
 
-def test_a_stopped_vm_gets_the_note(look_up):
+def test_a_stopped_vm_gets_the_note_without_a_forced_stop(look_up):
     stopped = set_machine("qemu/100", status="stopped")
-    assert NOTE in look_up(stopped, set_config("/nodes/pve1/qemu/100/config")).text
+    assert NOTE in look_up(stopped, set_config("/nodes/pve1/qemu/100/config")).data["notes"]
 
 
 QUIET_OPTIONS = {
@@ -72,7 +84,8 @@ QUIET_OPTIONS = {
     "no disk": {"scsi0": None},
     "only an ISO outside the order": {"scsi0": "local:iso/debian.iso,media=cdrom"},
     "only the firmware's disks": {"scsi0": None, "efidisk0": DISK, "tpmstate0": DISK},
-    "only an unused disk": {"scsi0": None, "unused0": "local-lvm:vm-100-disk-0"},
+    "an unused disk beside the boot disk": {"boot": "order=scsi0", "unused0": UNUSED_DISK},
+    "an unused disk beside an ISO": {"ide2": "local:iso/a.iso,media=cdrom", "unused0": UNUSED_DISK},
     "args": {"args": "-kernel /var/lib/vz/vmlinuz"},
     "a legacy order": {"boot": "dn"},
     "a legacy order with its key": {"boot": "legacy=dn"},
@@ -95,8 +108,10 @@ def test_a_template_gets_no_note(look_up):
     assert "boot order" not in look_up(template, set_config("/nodes/pve1/qemu/100/config")).text
 
 
-def test_a_vm_that_reports_an_address_gets_no_note(look_up):
-    assert "boot order" not in look_up(set_config(), set_guest_agent_data(100, [ETHERNET])).text
+@pytest.mark.parametrize("disks", [{}, {"scsi0": None, "unused0": UNUSED_DISK}], ids=str)
+def test_a_vm_that_reports_an_address_gets_no_note(look_up, disks):
+    agent = set_guest_agent_data(100, [ETHERNET])
+    assert "boot order" not in look_up(set_config(**disks), agent).text
 
 
 def test_a_list_without_details_has_no_note(look_up):

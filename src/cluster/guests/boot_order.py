@@ -14,7 +14,8 @@ PASSTHROUGH_PREFIXES = ("usb", "hostpci")  # such a device can be a disk, or a d
 def lacks_disk_in_boot_order(config: Row, resources: list[Resource]) -> bool:
     """Whether a VM has a disk, and its boot order certainly has no disk and no inserted CD.
 
-    The API does not show whether a physical CD drive has a disc, so it counts as having one.
+    An unused disk counts, because an import leaves the disk unused. The API does not show whether a
+    physical CD drive has a disc, so it counts as having one.
     """
     order = _parse_boot_order(config)
     if not order or any(device.startswith(PASSTHROUGH_PREFIXES) for device in order):
@@ -22,7 +23,8 @@ def lacks_disk_in_boot_order(config: Row, resources: list[Resource]) -> bool:
     if config.get("args"):  # they can add a boot device, or a kernel
         return False
     drives = [resource for resource in resources if _may_be_bootable(resource)]
-    has_disk = not all(map(_is_cd_drive, drives))
+    has_unused_disk = any(resource.prefix == "unused" for resource in resources)
+    has_disk = has_unused_disk or not all(map(_is_cd_drive, drives))
     return has_disk and not any(drive.option in order for drive in drives)
 
 
