@@ -2,6 +2,7 @@
 
 import shlex
 from collections.abc import Collection, Iterable
+from functools import lru_cache
 from typing import NamedTuple
 
 from ...models import Machine
@@ -103,13 +104,24 @@ class GuestConfig(NamedTuple):
 
 
 def fetch_configs(reader: ClusterReader, machines: Iterable[Machine]) -> dict[int, GuestConfig]:
-    """Fetch the machines' configurations concurrently, by vm_id. Failed requests are omitted."""
-    responses = reader.fetch_many({m.vm_id: build_config_endpoint(m) for m in machines})
-    return {
-        vm_id: parse_config(response)
-        for vm_id, response in responses.items()
-        if isinstance(response, dict)
-    }
+    """Fetch the machines' configurations concurrently, by vm_id. Failed requests are omitted.
+
+    All parts of a call share the parsed configurations, so callers must not modify them.
+    """
+    endpoints = {machine.vm_id: build_config_endpoint(machine) for machine in machines}
+    parsed_by_path = reader.derive(_create_parsed_configs)
+    configs = {}
+    for vm_id, response in reader.fetch_many(endpoints).items():
+        if isinstance(response, dict):
+            path = endpoints[vm_id].path
+            if path not in parsed_by_path:
+                parsed_by_path[path] = parse_config(response)
+            configs[vm_id] = parsed_by_path[path]
+    return configs
+
+
+def _create_parsed_configs(_: ClusterReader) -> dict[str, GuestConfig]:
+    return {}
 
 
 def fetch_config(reader: ClusterReader, machine: Machine) -> GuestConfig | None:
@@ -146,7 +158,11 @@ def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start. A start
     # that resumes a hibernated VM does not apply them (`vm_start_nolock` in QemuServer.pm).
     query = "?current=1" if machine.runs or machine.lock == "suspended" else ""
-    path = f"{machine.path}/config{query}"
+    return _build_endpoint(f"{machine.path}/config{query}")
+
+
+@lru_cache(maxsize=1024)  # a call needs each of these many times
+def _build_endpoint(path: str) -> Endpoint[Row]:
     return Endpoint(
         path, "machine configurations", DETAIL_TIMEOUT, Ttl.GUEST_CONFIG, throttle_per_node=True
     )
