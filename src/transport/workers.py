@@ -59,12 +59,12 @@ class WorkerPool:
                 future.set_result(job())
             except BaseException as error:  # noqa: BLE001 - future.result() raises it again
                 del job  # this frame is in the traceback, and is still running
-                _release_frames(error)
+                release_frames(error)
                 future.set_exception(error)
         return True
 
 
-def _release_frames(error: BaseException) -> None:
+def release_frames(error: BaseException) -> None:
     """Keep a failure, which may be cached, from holding on to the tool call that it came from.
 
     A traceback's local variables lead to that call's reader, and so to all of its responses.

@@ -21,6 +21,7 @@ from proxmoxer.core import ProxmoxResource
 from pydantic_core import from_json, to_json  # the json module takes up to three times as long
 from requests.adapters import HTTPAdapter
 
+from src.transport.workers import release_frames
 from tests.support import healthy
 from tests.support.cluster import build_environ
 from tests.support.secret import SECRET
@@ -93,6 +94,7 @@ class Clock:
         try:
             return VirtualFuture(self, call(*args), None)
         except Exception as error:  # noqa: BLE001 - result() raises it again
+            release_frames(error)
             return VirtualFuture(self, None, error)
         finally:
             self.now = previous_time
@@ -195,6 +197,7 @@ class Replay:
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
         patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
         patch.setattr(ProxmoxResource, "url_join", staticmethod(_join_url))
+        patch.setattr("proxmoxer.backends.https.json", SimpleNamespace(loads=from_json))
         patch.setattr(HTTPAdapter, "send", self.send)
         # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
         patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
@@ -371,7 +374,7 @@ def _send_through_adapter(
     url = f"{url}?{urlencode(params)}" if params else url
     body = {name: str(value) for name, value in (data or {}).items()}
     request = SimpleNamespace(method=method, url=url, body=body)
-    return session.get_adapter(url).send(request, timeout=session.auth.timeout)
+    return session.adapters["https://"].send(request, timeout=session.auth.timeout)
 
 
 def _infer_start_time(recorded: Row) -> int:

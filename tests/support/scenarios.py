@@ -3,10 +3,11 @@
 Most start from a healthy cluster and override some of its responses.
 """
 
-import json
 from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, NamedTuple
+
+from pydantic_core import from_json, to_json
 
 from tests.support.overrides import NODES, Override, ensure_response, set_resource, set_row
 from tests.support.replay import Row, load_recording
@@ -70,7 +71,7 @@ def healthy_scenario(title: str, tool: str, *overrides: Override, **arguments: A
 
 def healthy_recording(*overrides: Override) -> Row:
     """Return the recording of the healthy cluster with these overrides applied."""
-    recorded: Row = json.loads(_build_healthy_json())
+    recorded: Row = from_json(_build_healthy_json())
     for override in overrides:
         override(recorded)
     for node_row in recorded["before"]["/nodes"].get("data") or ():
@@ -85,7 +86,7 @@ def infrastructure_scenario(title: str, *overrides: Override) -> Scenario:
 
 
 @cache
-def _build_healthy_json() -> str:
+def _build_healthy_json() -> bytes:
     """Return the healthy cluster's recording as JSON.
 
     This is the "9.2/lists" recording with its problems removed.
@@ -115,7 +116,7 @@ def _build_healthy_json() -> str:
                     add_shutdown_task(machine["vmid"], kind, node, NOW - 3 * DAY - 9)(recorded)
         add_backup_task(NOW - 2 * HOUR, *machines, node=node)(recorded)
     _move_ha_disks_to_shared_storage(recorded)
-    return json.dumps(recorded)
+    return to_json(recorded)
 
 
 def _move_ha_disks_to_shared_storage(recorded: Row) -> None:

@@ -1,6 +1,6 @@
 """Test that a cached failure does not keep its tool call in memory.
 
-These tests use the mock and real threads, because the replay's futures keep their own tracebacks.
+These tests use the mock and real threads, because the replay replaces the worker pools.
 """
 
 import gc
