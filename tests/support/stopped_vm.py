@@ -17,13 +17,20 @@ LONG_RUN = (
     add_task_at(-60 * DAY + 20, "startall", user=ROOT, uptime=20, seconds=60),
     add_task_at(-60 * DAY + 30, "qmstart", 100, ROOT),
 )
+USAGE = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
+
+# The tests have many stop times, but all need the same 10,000 minutes.
+_running_at = cache(build_guest_metrics(USAGE))
+_stopped_at = cache(build_guest_metrics(USAGE, [stopped_episode(0)]))
 
 
 @cache
 def set_metrics_until(stop, version=9, machine="qemu/100", timeframes=("day", "week")):
     """Give a machine RRD data that shows it as running until `stop`, and as stopped since."""
-    usage = {"cpu": 0.1, "maxcpu": 1, "mem": 1, "maxmem": 2}
-    metrics = build_guest_metrics(usage, [stopped_episode(START + stop)])
+
+    def metrics(moment):
+        return _stopped_at(moment) if moment > START + stop else _running_at(moment)
+
     return [
         set_response(
             f"/nodes/pve1/{machine}/rrddata?timeframe={timeframe}",

@@ -120,7 +120,7 @@ def test_an_action_between_two_responses_is_no_crash_and_no_stale_lock(monkeypat
         RacingCluster(before, after, early).start(monkeypatch)
         answer = str(CALLS[call](new_client()))
         assert "lock_without_task=True" not in answer, early
-        assert not re.findall(f".{{0,80}}(?:{FALSE_ALARMS})", answer), early
+        assert not re.search(FALSE_ALARMS, answer), early
 
 
 def test_a_machine_that_exits_just_after_its_start_is_still_reported(monkeypatch):
