@@ -1,4 +1,4 @@
-"""Divides a period into the intervals of the usage table, which follow the cluster's local time.
+"""Divides a period into the intervals of a table, which follow the cluster's local time.
 
 RRD rows follow UTC, and a row's peak cannot be split. Each row therefore belongs to the interval
 that has most of its time, so an interval's figures can be shifted by up to half a row.
@@ -6,7 +6,7 @@ that has most of its time, so an interval's figures can be shifted by up to half
 
 from calendar import MONDAY, THURSDAY
 from datetime import datetime, time, timedelta
-from itertools import pairwise
+from itertools import pairwise, starmap
 from math import inf
 from typing import NamedTuple
 
@@ -33,22 +33,36 @@ SCALES = (
 
 
 class Interval(NamedTuple):
-    """The time of one line of the table.
+    """The time of one line of a table.
 
     Attributes:
         whole: The time on the local clock, such as a day from midnight to midnight.
-        part: The part of `whole` that lies within the period.
-        rows: The time of the RRD rows that belong to the interval, within the period.
+        period: The time of the whole table.
     """
 
     whole: Span
-    part: Span
-    rows: Span
+    period: Span
+
+    @property
+    def part(self) -> Span:
+        """The part of `whole` that lies within the period."""
+        return Span(*map(self._clip, self.whole))
 
     @property
     def is_cut(self) -> bool:
         """Whether the period lacks a part of the interval. A start's seconds do not count."""
         return self.part.start >= self.whole.start + MINUTE or self.part.end < self.whole.end
+
+    def find_rows(self, step: int) -> Span:
+        """Return the time of the interval's RRD rows, within the period. It can be empty."""
+        return Span(*(self._round_to_row(moment, step) for moment in self.whole))
+
+    def _round_to_row(self, moment: float, step: int) -> float:
+        is_inside = self.period.start < moment < self.period.end
+        return self._clip((moment + step / 2) // step * step if is_inside else moment)
+
+    def _clip(self, moment: float) -> float:
+        return min(max(moment, self.period.start), self.period.end)
 
 
 def choose_scale(period: Span, step: int) -> Scale:
@@ -58,24 +72,9 @@ def choose_scale(period: Span, step: int) -> Scale:
 
 
 def divide_period(period: Span, scale: Scale, step: int, times: TimeFormatter) -> list[Interval]:
-    """Return the intervals of a period, except those that are too short to get an RRD row."""
-
-    def clip(moment: float) -> float:
-        return min(max(moment, period.start), period.end)
-
-    def round_to_row(moment: float) -> float:
-        is_inside = period.start < moment < period.end
-        return clip((moment + step / 2) // step * step if is_inside else moment)
-
-    intervals = (
-        Interval(
-            whole=Span(start, end),
-            part=Span(clip(start), clip(end)),
-            rows=Span(round_to_row(start), round_to_row(end)),
-        )
-        for start, end in pairwise(_list_boundaries(period, scale, step, times))
-    )
-    return [interval for interval in intervals if interval.rows.duration]
+    """Return the intervals that overlap a period, oldest first."""
+    spans = starmap(Span, pairwise(_list_boundaries(period, scale, step, times)))
+    return [Interval(span, period) for span in spans if period.overlap(*span)]
 
 
 def _list_boundaries(period: Span, scale: Scale, step: int, times: TimeFormatter) -> list[float]:
