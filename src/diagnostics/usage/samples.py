@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from enum import StrEnum, auto
 from functools import partial
-from itertools import compress
+from itertools import compress, pairwise
 from operator import add, mul, ne, sub
 from statistics import median
 from types import NoneType
@@ -231,7 +231,8 @@ def _choose_vm_memory(memory: Column, on_node: Column, is_on_node: bool | None) 
     """Return a VM's memory inside the guest, or on the node if the guest mostly reported none.
 
     Proxmox records the node's figure whenever the guest reports none, as during its boot. Such a
-    row counts for the guest only if it is below the guest's median, as when a VM no longer boots.
+    row counts for the guest only if it is below the guest's median, as when a VM no longer boots,
+    and if its run did not end without any report, as the backup of a stopped VM does.
     """
     if is_on_node:
         return on_node
@@ -239,16 +240,27 @@ def _choose_vm_memory(memory: Column, on_node: Column, is_on_node: bool | None) 
     if inside == memory:
         return inside
     reported = [used for used in inside if used is not None]
+    low_rows = set()
     if ratios := [b / a for a, b in zip(inside, on_node, strict=True) if a and b]:
         if median(ratios) < MIN_ON_NODE_RATIO:
             return inside
         usual = median(reported)
-        inside = [
-            recorded if recorded and recorded < usual else used
-            for recorded, used in zip(memory, inside, strict=True)
-        ]
-    omitted_rows = inside.count(None) - memory.count(None)
-    return inside if is_on_node is False or omitted_rows <= len(reported) else on_node
+        low_rows = {
+            i for i, used in enumerate(memory) if inside[i] is None and 0 < (used or 0) < usual
+        }
+    high_row_count = inside.count(None) - memory.count(None) - len(low_rows)
+    if is_on_node is None and high_row_count > len(reported):
+        return on_node
+    for index in low_rows - _find_runs_without_report(memory, inside):
+        inside[index] = memory[index]
+    return inside
+
+
+def _find_runs_without_report(memory: Column, inside: Column) -> set[int]:
+    """Return the indexes of the rows of each run that ended without a figure from the guest."""
+    stops = [index for index, used in enumerate(memory) if used is None]
+    runs = (range(previous + 1, stop) for previous, stop in pairwise([-1, *stops]))
+    return {*run for run in runs if all(inside[index] is None for index in run)}
 
 
 def _discard_glitches(rates: Column) -> Column:

@@ -16,6 +16,8 @@ WINDOWS, WINDOWS_BOOT = (2 * GIB, 8 * GIB), (8 * GIB, 8 * GIB)
 NO_BOOT = (46 * MIB, 46 * MIB)
 HUGE_PAGES = (2 * GIB, 46 * MIB)
 BEFORE_UPGRADE = (2 * GIB, None)
+STOPPED = (None, None)
+BACKUP_WHILE_OFF = [STOPPED, *[(40 * MIB, 40 * MIB)] * 3, STOPPED]
 
 
 def build_rows(states, step=60):
@@ -49,6 +51,21 @@ def test_the_memory_of_a_vm_that_no_longer_boots_has_fallen(ask):
 def test_a_windows_vm_that_no_longer_boots_keeps_the_figure_of_its_guest(failed_rows):
     states = [WINDOWS_BOOT, *[WINDOWS] * 4, *[NO_BOOT] * failed_rows]
     average = (4 * 2 * GIB + failed_rows * 46 * MIB) / (4 + failed_rows)
+    assert summarize_memory(states) == (pytest.approx(average), 2 * GIB, False)
+
+
+@pytest.mark.parametrize("nights", [1, 7])
+def test_the_backups_of_a_stopped_vm_do_not_lower_its_memory(nights):
+    states = [*BACKUP_WHILE_OFF[1:], *[LINUX] * 4, *BACKUP_WHILE_OFF * nights]
+    assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
+
+
+@pytest.mark.parametrize(
+    "ending", [[STOPPED, *[NO_BOOT] * 4], [*[NO_BOOT] * 4, STOPPED]], ids=["start", "reboot"]
+)
+def test_a_boot_that_hangs_lowers_the_memory_beside_backups(ending):
+    average = (2 * GIB + 46 * MIB) / 2
+    states = [*BACKUP_WHILE_OFF, *[LINUX] * 4, *ending]
     assert summarize_memory(states) == (pytest.approx(average), 2 * GIB, False)
 
 
