@@ -14,7 +14,7 @@ from ..diagnostics.usage.root_disk import build_measurement
 from ..diagnostics.usage.running_time import (
     fetch_running_share,
     fetch_stopped_before,
-    may_include_backups,
+    may_have_been_off,
 )
 from ..diagnostics.usage.silence import build_silence
 from ..diagnostics.usage.table import format_usage_table
@@ -95,8 +95,8 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
             # A container on ZFS never shows disk I/O. Coarse rows can hide a stop before a backup.
             if silence and machine.type == "qemu" and not machine.runs_only_for_backup:
                 usage.silence = build_silence(silence, times)
-            has_backups = may_include_backups(history, machine, summary)
-            if table := format_usage_table(machine, record, period, times, has_backups):
+            was_off = may_have_been_off(history, machine, summary)
+            if table := format_usage_table(machine, record, period, times, was_off):
                 details.usage_tables.append(table)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)

@@ -8,7 +8,7 @@ without a task, and nodes discard old tasks.
 from ...cluster.backups.backups import BACKUP_JOBS, job_includes_machine
 from ...cluster.history.lifetimes import get_lifetime
 from ...cluster.history.pauses import Pause, fetch_possible_pauses
-from ...cluster.history.runs import Ending, fetch_backups, fetch_runs, list_backup_jobs
+from ...cluster.history.runs import Ending, fetch_backups, fetch_runs
 from ...cluster.history.stops import fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task_lists import (
@@ -69,19 +69,12 @@ def fetch_running_share(
     return None
 
 
-def may_include_backups(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
-    """Whether some data may be from the backups of a VM that was off, which start its QEMU."""
-    has_no_stopped_rows = summary.running_seconds >= summary.measured_seconds
-    may_have_run = any(
-        summary.span.overlap(run.start, run.end) for run in fetch_runs(history, machine)
-    )
-    if machine.type != "qemu" or (has_no_stopped_rows and may_have_run):
-        return False
-    lifetime = get_lifetime(history, machine)
-    nodes = {machine.node, *(task.node for task in lifetime.tasks)}
-    has_all_tasks = nodes <= history.indexes.keys()
-    has_backups = lifetime.backups or any(list_backup_jobs(history, node) for node in nodes)
-    return bool(has_backups) or not has_all_tasks
+def may_have_been_off(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:
+    """Whether a machine was off in a part of the summary's span, or no present run overlaps it."""
+    has_stopped_rows = summary.running_seconds < summary.measured_seconds
+    uptime = 0 if machine.runs_only_for_backup else machine.uptime or 0
+    began_later = history.reader.now - uptime >= summary.span.end
+    return has_stopped_rows or began_later or bool(_count_power_tasks(history, machine, summary))
 
 
 def _probe_may_have_paused(history: TaskHistory, machine: Machine, summary: UsageSummary) -> bool:

@@ -25,7 +25,7 @@ def format_usage_table(
     record: Record,
     period: Span,
     times: TimeFormatter,
-    may_include_backups: bool = False,
+    was_off: bool = False,
 ) -> str:
     """Return a title, a heading and the lines. Return "" if there is too little to show."""
     samples = record.samples
@@ -40,8 +40,8 @@ def format_usage_table(
     if not headings:
         return ""
     title = f"{machine.short}: averages while it ran"
-    if may_include_backups:
-        title += ", or was backed up while off"
+    if was_off and machine.type == "qemu":  # a backup starts QEMU, which has RRD data
+        title += ". A backup of a stopped VM counts as running."
     lines = [_build_line(interval, summary, headings) for interval, summary in summaries.items()]
     return format_table(title, headings.values(), lines, scale, samples.step, times)
 

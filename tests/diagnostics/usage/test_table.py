@@ -19,7 +19,7 @@ from src.text.formatting import format_percent
 from src.text.times import DAY, HOUR, MINUTE, WEEK
 from tests.support.cluster import GIB
 from tests.support.overrides import NODES, set_machine, set_response
-from tests.support.periods import list_section, replay_state
+from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.replay import normalize_path
 from tests.support.rrd import (
     MIB,
@@ -29,13 +29,14 @@ from tests.support.rrd import (
     stopped_episode,
 )
 from tests.support.scenarios import NOW, healthy_scenario
-from tests.support.tasks import TASK_LIST_PATH, add_backup_task, add_shutdown_task, forget_backups
+from tests.support.tasks import add_shutdown_task, forget_backups
 from tests.support.transcripts import run_scenario
 
 TITLE = "Usage over time"
 VM, CONTAINER = "pve1/qemu/100", "pve1/lxc/200"
 METRICS = {"cpu": 0.1, "maxcpu": 4, "mem": 2 * GIB, "maxmem": 4 * GIB}
 USUAL = "10% (10%) | 2.0 GiB | 410 KiB/s | 307 KiB/s"
+BACKUP_REMARK = "while it ran. A backup of a stopped VM counts as running."
 BERLIN = "Europe/Berlin"
 
 
@@ -120,45 +121,52 @@ def test_the_text_and_the_notes_have_the_table_below_the_summary(look_up):
 @pytest.mark.parametrize(
     ("path", "was_off", "has_backups", "ending"),
     [
-        (VM, True, True, "while it ran, or was backed up while off"),
-        (VM, True, False, "while it ran"),
+        (VM, True, True, BACKUP_REMARK),
+        (VM, True, False, BACKUP_REMARK),
         (VM, False, True, "while it ran"),
         (CONTAINER, True, True, "while it ran"),
     ],
 )
-def test_the_data_of_a_vm_that_was_off_may_be_from_backups(ask, path, was_off, has_backups, ending):
+def test_a_vm_that_was_off_gets_the_remark_on_backups(ask, path, was_off, has_backups, ending):
     episodes = [stopped_episode(NOW - 3 * DAY, NOW - DAY)] if was_off else []
     overrides = [set_usage(path, "week", *episodes), *([] if has_backups else [forget_backups])]
     answer = ask(*overrides, tool="list_machines", name=path.rpartition("/")[2], since="6d")
     assert list_section(answer, TITLE)[0].endswith(ending)
+    assert "backed up while off" not in answer.text
 
 
-def test_a_period_within_the_backup_of_a_stopped_vm_is_not_called_a_run(ask):
-    stop = add_shutdown_task(100, "qemu", "pve1", NOW - 5 * DAY)
-    stopped = set_machine("qemu/100", status="stopped", uptime=0)
-    usage = set_usage(VM, "day")
-    answer = ask(stop, stopped, usage, tool="list_machines", name="100", since="2h", until="1h")
-    assert list_section(answer, TITLE)[0].endswith("backed up while off")
+@pytest.mark.parametrize(
+    ("status", "uptime", "ending"),
+    [
+        ("stopped", 0, BACKUP_REMARK),
+        ("running", 30 * MINUTE, BACKUP_REMARK),
+        ("running", 3 * HOUR, "while it ran"),
+    ],
+)
+def test_a_period_before_the_present_run_may_lie_within_a_backup(ask, status, uptime, ending):
+    machine = set_machine("qemu/100", status=status, uptime=uptime)
+    answer = ask(
+        machine, set_usage(VM, "day"), tool="list_machines", name="100", since="2h", until="1h"
+    )
+    assert list_section(answer, TITLE)[0].endswith(ending)
 
 
-def test_a_backup_is_not_ruled_out_without_the_nodes_tasks(ask):
-    usage = set_usage(VM, "week", stopped_episode(NOW - 3 * DAY, NOW - DAY))
-    unread = set_response(TASK_LIST_PATH.format("pve1"), None, 500)
-    answer = ask(usage, forget_backups, unread, tool="list_machines", name="100", since="6d")
-    assert list_section(answer, TITLE)[0].endswith("backed up while off")
+def test_a_period_within_a_running_backup_of_a_stopped_vm_gets_the_remark(monkeypatch):
+    state = "vm-backups/during-stopped"
+    now = build_recorded_call(state, 0).recorded["now"]
+    rows = build_rrd_rows(build_guest_metrics(METRICS), {"timeframe": "hour"}, now)
+    usage = set_response("/nodes/pve/qemu/103/rrddata?timeframe=hour", rows)
+    answer = replay_state(
+        monkeypatch, state, 0, usage, tool="list_machines", name="103", since="1h"
+    )
+    assert answer.data["machines"][0]["status"] == "prelaunch"
+    assert list_section(answer, TITLE)[0].endswith(BACKUP_REMARK)
 
 
-@pytest.mark.parametrize("was_on_that_node", [True, False])
-def test_the_backups_of_a_vms_earlier_node_count(ask, was_on_that_node):
-    overrides = [
-        set_usage(VM, "week", stopped_episode(NOW - 3 * DAY, NOW - DAY)),
-        forget_backups,
-        add_backup_task(NOW - 2 * DAY, 100, node="pve2"),
-    ]
-    if was_on_that_node:
-        overrides.append(add_shutdown_task(100, "qemu", "pve2", NOW - 3 * DAY))
-    answer = ask(*overrides, tool="list_machines", name="100", since="6d")
-    assert list_section(answer, TITLE)[0].endswith("backed up while off") == was_on_that_node
+def test_a_stop_that_is_too_short_for_a_row_gets_the_remark(ask):
+    stop = add_shutdown_task(100, "qemu", "pve1", NOW - 3 * DAY)
+    answer = ask(stop, set_usage(VM, "week"), tool="list_machines", name="100", since="6d")
+    assert list_section(answer, TITLE)[0].endswith(BACKUP_REMARK)
 
 
 @pytest.mark.parametrize(
