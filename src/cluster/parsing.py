@@ -84,6 +84,9 @@ class RrdRow(TypedDict, total=False):
     diskwrite: float
     disk: float  # bytes used on a container's root disk; 0 for a VM, and while stopped
     maxdisk: float
+    pressurecpusome: float  # percent, since Proxmox VE 9
+    pressureiosome: float
+    pressurememorysome: float
     # Nodes
     iowait: float
     memused: float  # includes arcsize

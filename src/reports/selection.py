@@ -90,7 +90,7 @@ class Details:
     unused_disks: list[str] = field(default_factory=list)  # one line per storage
     storage_totals: list[str] = field(default_factory=list)
     usage: list[str] = field(default_factory=list)
-    usage_tables: list[str] = field(default_factory=list)  # each has several lines
+    usage_tables: list[str] = field(default_factory=list)  # and a note on their waits
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
 

@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from ..cluster.history.runs import fetch_runs
 from ..cluster.storage.storages import fetch_zfs_node_names
+from ..diagnostics.explanations.load import explain_high_disk_waits
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
@@ -78,6 +79,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
 
     details = Details(peaks=analysis.peaks, resolution=analysis.resolution)
     measured = []
+    tables = []
     for machine in machines:
         if usage := usage_by_path.get(machine.path):
             record = analysis.machines[machine.path]
@@ -97,10 +99,12 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
                 usage.silence = build_silence(silence, times)
             was_off = may_have_been_off(history, machine, summary)
             if table := format_usage_table(machine, record, period, times, was_off):
-                details.usage_tables.append(table)
+                tables.append(table)
             measured.append(rankings.MachineUsage(machine, summary, usage))
             details.update(machine, usage=usage)
 
+    details.usage_tables += [table.text for table in tables]
+    details.usage_tables += explain_high_disk_waits(table.disk_wait for table in tables)
     if len(measured) > 1:
         details.usage += rankings.describe_busiest_machines(measured, len(machines))
     if (where := selection.filters.node) and len(reader.nodes) > 1:

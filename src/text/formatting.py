@@ -79,10 +79,15 @@ def format_duration(seconds: int) -> str:
     return f"{seconds} s"
 
 
-def format_percent(fraction: float) -> str:
-    """Format a fraction as a percentage, such as 62%. A fraction below 1 never rounds to 100%."""
+def round_percent(fraction: float) -> int:
+    """Convert a fraction to a whole percentage. A fraction below 1 never rounds to 100."""
     percent = round(max(0.0, fraction) * 100)
-    return f"{99 if percent == 100 and fraction < 1 else percent}%"
+    return 99 if percent == 100 and fraction < 1 else percent
+
+
+def format_percent(fraction: float) -> str:
+    """Format a fraction as a percentage, such as 62%."""
+    return f"{round_percent(fraction)}%"
 
 
 def group_by[T, K](items: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:

@@ -23,6 +23,7 @@ from ...text.formatting import (
     join_present,
     join_truncated,
     pluralize,
+    round_percent,
 )
 from ...text.names import join_machine_names
 from ...text.sanitize import quote
@@ -31,6 +32,12 @@ from ...transport.reader import ClusterReader
 MAX_TOP_CONSUMERS = 3
 MIN_REPORTED_ZFS_CACHE = 0.01  # of the node's memory
 SIGNIFICANT_IO_WAIT = 0.05
+# Idle VMs have shown such waits without any disk I/O, as with pve-qemu-kvm 10.2.1-1.
+AMBIGUOUS_DISK_WAIT_PERCENT = 90
+AMBIGUOUS_DISK_WAIT_NOTE = (
+    f"A wait of {AMBIGUOUS_DISK_WAIT_PERCENT}% or more can mean a stuck storage, or an idle "
+    "io_uring thread, which Linux counts as waiting for disk."
+)
 MIN_REPORTED_USAGE = {
     NodeResource.CPU: 0.1,  # cores
     NodeResource.MEMORY: 1 << 30,  # bytes
@@ -117,6 +124,12 @@ def explain_waits(
     """
     groups = group_by(waiting, lambda machine: _explain_wait(reader, machines, machine))
     return [f"{join_machine_names(group)} {text}" for text, group in groups.items()]
+
+
+def explain_high_disk_waits(waits: Iterable[float]) -> list[str]:
+    """Return one note if any of these fractions of time is too high to prove a slow disk."""
+    is_ambiguous = round_percent(max(waits, default=0)) >= AMBIGUOUS_DISK_WAIT_PERCENT
+    return [AMBIGUOUS_DISK_WAIT_NOTE] if is_ambiguous else []
 
 
 def _explain_wait(reader: ClusterReader, machines: list[Machine], waiting: Machine) -> str:

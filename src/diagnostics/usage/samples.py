@@ -10,7 +10,7 @@ from statistics import median
 from types import NoneType
 from typing import Any, NamedTuple
 
-from ...cluster.parsing import RrdRow
+from ...cluster.parsing import PRESSURE_KEYS, RrdRow
 from ...models import share
 from ...text.period import Span
 from ...text.times import MINUTE
@@ -42,8 +42,21 @@ class Metric(StrEnum):
     DISK = auto()  # bytes per second, read and written; machines only
     NETWORK = auto()  # bytes per second, received and sent
     NETWORK_OUT = auto()  # bytes per second, sent
-    CORE_COUNT = auto()  # only with `with_sizes`
-    ROOT_DISK = auto()  # bytes in use; containers only, and only with `with_sizes`
+    # These are parsed only for a machine's table.
+    CORE_COUNT = auto()
+    ROOT_DISK = auto()  # bytes in use; containers only
+    DISK_PRESSURE = auto()  # the percentage of the time spent waiting, since Proxmox VE 9
+    CPU_PRESSURE = auto()
+    MEMORY_PRESSURE = auto()
+
+
+FIELD_BY_TABLE_METRIC = {
+    Metric.CORE_COUNT: "maxcpu",
+    Metric.ROOT_DISK: "disk",
+    Metric.DISK_PRESSURE: PRESSURE_KEYS["disk"],
+    Metric.CPU_PRESSURE: PRESSURE_KEYS["CPU"],
+    Metric.MEMORY_PRESSURE: PRESSURE_KEYS["memory"],
+}
 
 
 class Samples(NamedTuple):
@@ -134,14 +147,14 @@ def parse_samples(
     period: Span,
     combine: ValueCombiner = add,
     created: float = 0,
-    with_sizes: bool = False,
+    for_table: bool = False,
     is_memory_on_node: bool | None = None,
 ) -> Samples:
     """Parse an RRD response into samples, keeping only the rows that have data within `period`.
 
     `combine` turns the disk read and write rates into one value. It does the same for the incoming
     and outgoing network rates. The rows that begin before `created` are omitted, because a machine
-    inherits the RRD data of earlier machines with its ID. `with_sizes` adds the metrics that only
+    inherits the RRD data of earlier machines with its ID. `for_table` adds the metrics that only
     the usage table needs. `is_memory_on_node` chooses a VM's memory figure; by default the rows do.
     """
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
@@ -169,9 +182,9 @@ def parse_samples(
     elif starts:
         starts[0], ends[-1] = max(starts[0], period.start), min(ends[-1], period.end)
     columns = _parse_columns(measured_rows, combine, is_memory_on_node)
-    if with_sizes:
-        columns[Metric.CORE_COUNT] = _parse_column(measured_rows, "maxcpu")
-        columns[Metric.ROOT_DISK] = _parse_column(measured_rows, "disk")
+    if for_table:
+        for metric, name in FIELD_BY_TABLE_METRIC.items():
+            columns[metric] = _parse_column(measured_rows, name)
     return Samples(starts, ends, columns, step, period)
 
 

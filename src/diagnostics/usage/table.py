@@ -5,9 +5,16 @@ leaves no trace. For the same reason, a stop of less than half a row does not ma
 """
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from ...models import Machine
-from ...text.formatting import format_bytes, format_percent, format_rate, join_present
+from ...text.formatting import (
+    format_bytes,
+    format_percent,
+    format_rate,
+    join_present,
+    round_percent,
+)
 from ...text.period import Span
 from ...text.times import TimeFormatter
 from .figures import FRACTION_DIGITS, ON_NODE
@@ -18,6 +25,19 @@ from .table_lines import NO_DATA, Line, describe_coverage, format_table
 
 UNKNOWN = "unknown"
 ZERO_CELLS = {"0%", "0% (0%)", format_bytes(0), format_rate(0), UNKNOWN}
+WAIT_HEADINGS = {
+    Metric.DISK_PRESSURE: "waits for disk",
+    Metric.CPU_PRESSURE: "waits for CPU",
+    Metric.MEMORY_PRESSURE: "waits for memory",
+}
+MIN_WAIT_PERCENT = 5  # a wait gets a column if one of its lines reaches this
+
+
+class UsageTable(NamedTuple):
+    """A title, a heading and the lines, and the highest wait for disk of a line, as a fraction."""
+
+    text: str
+    disk_wait: float
 
 
 def format_usage_table(
@@ -26,11 +46,11 @@ def format_usage_table(
     period: Span,
     times: TimeFormatter,
     was_off: bool = False,
-) -> str:
-    """Return a title, a heading and the lines. Return "" if there is too little to show."""
+) -> UsageTable | None:
+    """Return a machine's table, or None if there is too little to show."""
     samples = record.samples
     if not (samples and record.summary.running_seconds):
-        return ""
+        return None
     scale = choose_scale(period, samples.step)
     summaries = {
         interval: _summarize_rows(interval.find_rows(samples.step), samples, record.maxima)
@@ -38,12 +58,14 @@ def format_usage_table(
     }
     headings = _choose_headings(machine, record.summary, samples, list(summaries.values()))
     if not headings:
-        return ""
+        return None
     title = f"{machine.short}: averages while it ran"
     if was_off and machine.type == "qemu":  # a backup starts QEMU, which has RRD data
         title += ". A backup of a stopped VM counts as running."
     lines = [_build_line(interval, summary, headings) for interval, summary in summaries.items()]
-    return format_table(title, headings.values(), lines, scale, samples.step, times)
+    text = format_table(title, headings.values(), lines, scale, samples.step, times)
+    disk_wait = _find_highest_wait(summaries.values(), Metric.DISK_PRESSURE)
+    return UsageTable(text, disk_wait) if text else None
 
 
 def _summarize_rows(rows: Span, samples: Samples, maxima: Samples | None) -> UsageSummary:
@@ -70,12 +92,21 @@ def _choose_headings(
     }
     if machine.type == "lxc":
         headings[Metric.ROOT_DISK] = "root disk (highest use)"
+    for metric, heading in WAIT_HEADINGS.items():
+        if round_percent(_find_highest_wait(summaries, metric)) >= MIN_WAIT_PERCENT:
+            headings[metric] = heading
     return {
         metric: heading
         for metric, heading in headings.items()
         if metric in total.statistics
         if any(_format_cell(summary, metric) not in ZERO_CELLS for summary in summaries)
     }
+
+
+def _find_highest_wait(summaries: Iterable[UsageSummary], metric: Metric) -> float:
+    """Return the highest average of a pressure metric as a fraction, or 0 without data."""
+    averages = (s.statistics[metric].average for s in summaries if metric in s.statistics)
+    return max(averages, default=0) / 100
 
 
 def _build_line(interval: Interval, summary: UsageSummary, metrics: Iterable[Metric]) -> Line:
@@ -107,6 +138,8 @@ def _format_cell(summary: UsageSummary, metric: Metric) -> str:
             return format_bytes(average)
         case Metric.ROOT_DISK:
             return format_bytes(peak) if summary.has_exact_peaks else UNKNOWN
+        case _ if metric in WAIT_HEADINGS:
+            return format_percent(average / 100)
         case _:
             text = format_rate(average)
             return "under 1 KiB/s" if average and text == format_rate(0) else text

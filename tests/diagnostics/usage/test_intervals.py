@@ -23,10 +23,10 @@ def build_lines(zone, since, hours, step=MINUTE):
         {"time": time + step, "cpu": (1 + (time - start) // HOUR) / 100}
         for time in range(start - start % step, period.end, step)
     ]
-    samples = parse_samples(rows, period, with_sizes=True)
+    samples = parse_samples(rows, period, for_table=True)
     record = Record(summarize(samples), {}, {}, samples=samples)
     table = format_usage_table(MACHINE, record, period, TimeFormatter(period.end, ZoneInfo(zone)))
-    return [line.strip() for line in table.splitlines()[2:]]
+    return [line.strip() for line in table.text.splitlines()[2:]]
 
 
 def test_the_repeated_hour_has_a_line_of_its_own():

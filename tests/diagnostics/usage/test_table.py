@@ -37,6 +37,10 @@ VM, CONTAINER = "pve1/qemu/100", "pve1/lxc/200"
 METRICS = {"cpu": 0.1, "maxcpu": 4, "mem": 2 * GIB, "maxmem": 4 * GIB}
 USUAL = "10% (10%) | 2.0 GiB | 410 KiB/s | 307 KiB/s"
 BACKUP_REMARK = "while it ran. A backup of a stopped VM counts as running."
+IO_URING_NOTE = (
+    "A wait of 90% or more can mean a stuck storage, or an idle io_uring thread, which Linux "
+    "counts as waiting for disk."
+)
 BERLIN = "Europe/Berlin"
 
 
@@ -372,6 +376,59 @@ def test_a_line_in_which_the_guest_reported_no_memory_has_no_figure(look_up):
     assert read_column(answer, 2)[1:4] == ["2.0 GiB", "unknown", "2.0 GiB"]
 
 
+@pytest.mark.parametrize("path", [VM, CONTAINER])
+@pytest.mark.parametrize(
+    ("field", "resource"),
+    [("pressureiosome", "disk"), ("pressurecpusome", "CPU"), ("pressurememorysome", "memory")],
+)
+def test_a_wait_has_a_column_with_its_averages(look_up, path, field, resource):
+    slow = between("2026-12-15T12:00", "2026-12-18", **{field: 40})
+    answer = look_up("6d", "week", slow, path=path)
+    assert read_table(answer)[0].endswith(f" | network | waits for {resource}")
+    assert read_column(answer, 5) == ["0%", "0%", "0%", "0%", "20%", "40%", "40%"]
+
+
+@pytest.mark.parametrize(("percent", "has_column"), [(4, False), (5, True)])
+def test_a_wait_needs_a_line_that_reaches_5_percent(look_up, percent, has_column):
+    day = between("2026-12-13", "2026-12-14", pressureiosome=percent)
+    burst = between("2026-12-15T10:00", "2026-12-15T10:30", pressureiosome=100)
+    answer = look_up("6d", "week", day, burst)
+    assert ("waits for" in read_table(answer)[0]) is has_column
+    assert IO_URING_NOTE not in answer.text
+
+
+def test_proxmox_8_has_no_waits(look_up):
+    assert "waits" not in read_table(look_up("6d", "week", always(pressureiosome=95), version=8))[0]
+
+
+def test_the_waits_before_an_upgrade_to_proxmox_9_are_unknown(ask):
+    upgrade = at("2026-12-15")
+    old, new = (build_rows("timeframe=week", v, always(pressureiosome=30)) for v in (8, 9))
+    rows = [r for r in old if r["time"] <= upgrade] + [r for r in new if r["time"] > upgrade]
+    usage = set_response(f"/nodes/{VM}/rrddata?timeframe=week", rows)
+    answer = ask(usage, tool="list_machines", name="100", since="6d")
+    assert read_column(answer, 5) == ["unknown"] * 4 + ["30%"] * 3
+
+
+@pytest.mark.parametrize(
+    ("field", "percent", "count"),
+    [("pressureiosome", 90, 1), ("pressureiosome", 89, 0), ("pressurecpusome", 95, 0)],
+)
+def test_tables_say_once_what_a_wait_for_disk_of_90_percent_can_mean(ask, field, percent, count):
+    day = between("2026-12-13", "2026-12-14", **{field: percent})
+    answer = ask_for_tagged_machines(ask, 2, "6d", "week", day)
+    assert answer.text.count(IO_URING_NOTE) == answer.data["notes"].count(IO_URING_NOTE) == count
+    assert list_section(answer, TITLE).count(IO_URING_NOTE) == count
+
+
+def test_the_load_does_not_repeat_the_tables_note_on_waits(ask):
+    usage = set_usage(VM, "week", always(pressureiosome=95))
+    waiting = set_machine("qemu/100", pressureiosome=95)
+    answer = ask(usage, waiting, tool="list_machines", name="100", since="6d")
+    assert "waited mainly for disk" in list_section(answer, "Load")[0]
+    assert answer.text.count(IO_URING_NOTE) == answer.data["notes"].count(IO_URING_NOTE) == 1
+
+
 def test_a_counter_glitch_removes_the_disk_rates_as_in_the_summary(look_up):
     glitch = between("2026-12-13T10:00", "2026-12-13T10:01", diskread=16 * GIB)
     assert "disk" not in read_table(look_up("6d", "week", glitch))[0]
@@ -415,9 +472,9 @@ def test_the_figures_agree_with_the_summary(look_up, version, since, timeframe, 
 PATHS = [f"pve1/qemu/{vm_id}" for vm_id in (100, 103, 105, 112)]
 
 
-def ask_for_tagged_machines(ask, count, since="30h", timeframe="week"):
+def ask_for_tagged_machines(ask, count, since="30h", timeframe="week", *episodes):
     tags = [set_machine(path.removeprefix("pve1/"), tags="slow") for path in PATHS[:count]]
-    usage = [set_usage(path, timeframe) for path in PATHS[:count]]
+    usage = [set_usage(path, timeframe, *episodes) for path in PATHS[:count]]
     return ask(*tags, *usage, tool="list_machines", tag="slow", since=since)
 
 

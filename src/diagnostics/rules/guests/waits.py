@@ -4,11 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from ....cluster.guests.machines import CACHED_GUEST_LISTS
+from ....cluster.nodes.load import NodeResource
 from ....cluster.parsing import parse_waits
 from ....models import Machine
 from ....text.formatting import format_percent, join_truncated
 from ....text.names import join_machine_labels
 from ....transport.endpoints import NODE_STATUS
+from ...explanations.load import explain_high_disk_waits
 from ..base import Finding, Rule, RuleContext, Severity, Topic
 
 WAITS_CHECK_LABEL = "wait times of machines"
@@ -43,7 +45,8 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
             f"{join_machine_labels(machines)} waited for {resource} {shares} of the time in the "
             "last 10 s. Use list_machines for details."
         )
-        yield Finding(Severity.INFO, text)
+        notes = explain_high_disk_waits([waits[0][0]]) if resource == NodeResource.DISK else []
+        yield Finding(Severity.INFO, " ".join([text, *notes]))
 
 
 def check_cpu_usage(context: RuleContext) -> Iterator[Finding]:
