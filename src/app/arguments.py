@@ -30,7 +30,7 @@ type Schema = dict[str, Any]
 OptionalText = str | SkipJsonSchema[None]  # the schema has only the string, and thus no union
 
 VmId = Annotated[int, Field(description="The machine's ID (VMID), such as 100")]
-NodeName = Annotated[str, Field(description="The node that hosts the machine, from list_machines")]
+NodeName = Annotated[str, Field(description="The machine's node, from list_machines")]
 Force = Annotated[
     bool,
     Field(description="Cut the power. Unsaved data is lost, so ask the user first"),

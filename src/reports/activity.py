@@ -11,6 +11,7 @@ from .selection import MAX_MACHINES_WITH_FULL_HISTORY, Details, Selection
 
 VM_ID = re.compile(r"[0-9]{3,9}")
 MAX_RECENT_EVENTS = 5  # in the timeline of a longer list, which only the structured content has
+STORAGES_HINT = "call list_infrastructure with the same period"
 
 
 def fetch_activity(selection: Selection) -> Details:
@@ -56,6 +57,8 @@ def _fetch_history(selection: Selection, vm_ids: Collection[int]) -> Details:
     machines = selection.all_machines
     # A list of all machines also shows what happened to nodes and destroyed machines.
     scope = None if selection.filters.is_empty else vm_ids
+    if selection.period:
+        reader.gaps.add("how full the storages were in this period", STORAGES_HINT)
     if selection.period and (node := selection.filters.whole_node):
         timeline = fetch_period_timeline(history, machines, selection.period, node=node)
     elif selection.period:

@@ -53,8 +53,7 @@ def open_list_reader(
 
 
 def _record_missing_history(reader: ClusterReader) -> None:
-    """Keep a period without events from suggesting that the storages were healthy throughout."""
-    reader.gaps.add("how full the storages were in this period", "only their current usage is read")
+    """Keep a period without events from suggesting that Ceph was healthy throughout."""
     if fetch_ceph_storages(reader) and fetch_ceph_nodes(reader):
         reader.gaps.add("Ceph's past health", "not available")
 

@@ -97,7 +97,7 @@ def fetch_history(reader: ClusterReader, storage: Storage, timeframe: str = "wee
     history = parse_history(reader.fetch(build_history_endpoint(storage, timeframe)), storage.total)
     if storage.type in POOL_TYPES:
         return history
-    is_on_root_disk = _has_root_disk_size(reader, storage, storage.total or 0)
+    is_on_root_disk = has_root_disk_size(reader, storage, storage.total or 0)
     foreign = _fetch_foreign_positions(reader, storage, history, timeframe, is_on_root_disk)
     return [
         row
@@ -165,7 +165,7 @@ def _fetch_foreign_positions(
     positions = set()
     is_foreign = False
     for position in reversed(range(len(history))):
-        if not _is_jump(rows[position].total, rows[-1].total):
+        if not is_jump(rows[position].total, rows[-1].total):
             is_foreign = False
         elif not is_foreign:
             is_foreign = _probe_disk_change(
@@ -185,14 +185,14 @@ def _probe_disk_change(
     if a disk is enlarged, or if a directory or a share is on ZFS.
     """
     before, after = rows[-2:]
-    have_both_jumped = _is_jump(before.total, after.total) and _is_jump(before.used, after.used)
+    have_both_jumped = is_jump(before.total, after.total) and is_jump(before.used, after.used)
     if is_on_root_disk:
         has_shrunk = after.total * RESIZE_FACTOR < before.total  # the usages can be similar
         is_suspect = have_both_jumped or has_shrunk
         return is_suspect and not _probe_was_on_root_disk(reader, storage, before, timeframe)
     if not have_both_jumped:
         return False
-    if after.used < before.used or _has_root_disk_size(reader, storage, before.total):
+    if after.used < before.used or has_root_disk_size(reader, storage, before.total):
         return True
     has_pool_filled = after.total < before.total  # with the data of another ZFS dataset
     return not (has_pool_filled or _was_enlarged(rows, storage.total or 0))
@@ -201,7 +201,7 @@ def _probe_disk_change(
 def _was_enlarged(rows: History, current_size: float) -> bool:
     """Whether the last row's size is new, and the storage has not doubled since the row before."""
     *earlier, last = rows
-    is_new = all(_is_jump(row.total, last.total) for row in earlier)
+    is_new = all(is_jump(row.total, last.total) for row in earlier)
     return is_new and current_size < earlier[-1].total * RESIZE_FACTOR
 
 
@@ -225,10 +225,12 @@ def _probe_was_on_root_disk(
     )
 
 
-def _has_root_disk_size(reader: ClusterReader, storage: Storage, size: float) -> bool:
+def has_root_disk_size(reader: ClusterReader, storage: Storage, size: float) -> bool:
+    """Whether a directory of this size may be on its node's root disk."""
     root_size = parse_number(reader.nodes.get(storage.nodes[0], {}).get("maxdisk")) or 0
     return storage.type == "dir" and math.isclose(size, root_size, rel_tol=SAME_FIGURE_RATIO)
 
 
-def _is_jump(before: float, after: float) -> bool:
+def is_jump(before: float, after: float) -> bool:
+    """Whether two sizes or usages differ by too much for the usual drift."""
     return abs(after - before) > JUMP_RATIO * min(before, after)

@@ -42,6 +42,7 @@ EXHAUSTED_RATIO = 0.99
 EXHAUSTED_FREE_BYTES = 32 << 20
 SAME_SIZE_RATIO = 0.01  # the size of a share on ZFS changes between the nodes' reports
 SAME_USAGE_POINTS = 5
+TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
 
 
 def fetch_node_storages(

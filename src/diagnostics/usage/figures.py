@@ -95,16 +95,22 @@ def format_data_limits(usage: Usage, period: Period) -> str:
         return "no data for this period"
     return join_present(
         usage.covers and f"figures for {usage.covers}, because no finer data remains",
-        lacks_much_data(usage, period.until - period.since, period.resolution)
-        and f"no data for {format_percent(1 - usage.coverage)} of the period",
+        describe_missing_data(usage.coverage, period.until - period.since, period.resolution),
         usage.longest_gap and f"longest gap: {usage.longest_gap}",
         separator="; ",
     )
 
 
-def lacks_much_data(usage: Usage, period_seconds: float, resolution: int | None) -> bool:
+def describe_missing_data(coverage: float, period_seconds: float, resolution: int | None) -> str:
+    """Say which share of a period has no data, if that is enough to mention."""
+    if not lacks_much_data(coverage, period_seconds, resolution):
+        return ""
+    return f"no data for {format_percent(1 - coverage)} of the period"
+
+
+def lacks_much_data(coverage: float, period_seconds: float, resolution: int | None) -> bool:
     """Whether enough data of a period is missing to mention that."""
-    missing = 1 - usage.coverage
+    missing = 1 - coverage
     missing_rows = missing * period_seconds / (resolution or MINUTE)
     return missing >= 1 - NEARLY_ALL and missing_rows > MAX_UNMENTIONED_ROWS
 

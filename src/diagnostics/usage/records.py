@@ -32,7 +32,8 @@ class Version(TypedDict, total=False):
     version: str  # Example: 9.1.2
 
 
-# The node that we connect to serves all RRD data, so only its version matters.
+# The node that we connect to serves all RRD data of nodes and guests, so only its version
+# matters.
 VERSION: Endpoint[Version] = Endpoint("version", NO_GAP, DETAIL_TIMEOUT)
 # How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
 TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
@@ -53,7 +54,7 @@ class Record(NamedTuple):
     silence: Span | None = None
     network_silences: NetworkSilences | None = None  # only of a node
     longest_gap: Span | None = None  # only of a node
-    samples: Samples | None = None  # only for a usage table
+    samples: Samples | None = None  # of a node, or of a machine with a usage table
     maxima: Samples | None = None  # only for a usage table, if the samples are coarse
 
 
@@ -81,7 +82,7 @@ def fetch_node_records(
 ) -> tuple[Records, list[Peak]]:
     """Return the usage of nodes, and their load peaks with the most important first.
 
-    Offline nodes are included, because the node that we connect to serves all RRD data.
+    Offline nodes are included, because the node that we connect to serves their RRD data.
     """
     parse = partial(parse_samples, period=period)
     parsers = {f"nodes/{node}": parse for node in sorted(nodes)}
@@ -103,6 +104,7 @@ def fetch_node_records(
             {},
             network_silences=detect_network_silences(samples),
             longest_gap=find_longest_gap(samples),
+            samples=samples,
         )
     return records, rank_peaks(peaks)
 
@@ -146,7 +148,8 @@ def _fetch_and_parse_rrd[T](
     options: str = "",
 ) -> dict[str, T]:
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
-    query = f"timeframe={_fetch_timeframe(reader, period)}{options}"
+    version = str(reader.fetch_dict(VERSION).get("version"))
+    query = f"timeframe={choose_timeframe(version, period, reader.now)}{options}"
     endpoints = {
         path: Endpoint(f"{path}/rrddata?{query}", NO_GAP, parse=parser)
         for path, parser in parsers.items()
@@ -163,13 +166,15 @@ def _fetch_and_parse_rrd[T](
     return results
 
 
-def _fetch_timeframe(reader: ClusterReader, period: Span) -> str:
-    """Return the most detailed RRD timeframe that reaches back to the start of a period."""
-    version = str(reader.fetch_dict(VERSION).get("version"))
+def choose_timeframe(version: str, period: Span, now: float) -> str:
+    """Return the most detailed RRD timeframe that reaches back to the start of a period.
+
+    `version` is that of the node that serves the data, such as 9.1.2.
+    """
     timeframes = (
         TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else REACH_BY_TIMEFRAME
     )
-    age = int(reader.now) - period.start
+    age = int(now) - period.start
     return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")
 
 

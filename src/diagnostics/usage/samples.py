@@ -5,7 +5,7 @@ from collections.abc import Callable
 from enum import StrEnum, auto
 from functools import partial
 from itertools import compress, pairwise
-from operator import add, mul, ne, sub
+from operator import add, mul, ne, sub, truediv
 from statistics import median
 from types import NoneType
 from typing import Any, NamedTuple
@@ -30,7 +30,7 @@ type ValueCombiner = Callable[[float, float], float]
 
 
 class Metric(StrEnum):
-    """A quantity in the RRD data of a node or a machine."""
+    """A quantity in the RRD data of a node, a machine or a storage."""
 
     CPU = auto()  # a fraction of all its cores
     CORES = auto()  # the same, as a number of cores
@@ -42,6 +42,8 @@ class Metric(StrEnum):
     DISK = auto()  # bytes per second, read and written; machines only
     NETWORK = auto()  # bytes per second, received and sent
     NETWORK_OUT = auto()  # bytes per second, sent
+    STORAGE_SIZE = auto()  # bytes; storages only
+    STORAGE_RATIO = auto()  # the fraction of that size in use
     # These are parsed only for a machine's table.
     CORE_COUNT = auto()
     ROOT_DISK = auto()  # bytes in use; containers only
@@ -74,14 +76,20 @@ class Samples(NamedTuple):
     def select_span(self, span: Span) -> Samples:
         """Return the rows that lie completely within a span."""
         first, end = bisect_left(self.starts, span.start), bisect_right(self.ends, span.end)
-        return self._select_rows(slice(first, end))
+        return self._slice(slice(first, end))
 
     def select_starting_in(self, span: Span) -> Samples:
         """Return the rows that begin within a span. Adjacent spans neither share nor lose a row."""
         first, end = bisect_left(self.starts, span.start), bisect_left(self.starts, span.end)
-        return self._select_rows(slice(first, end))
+        return self._slice(slice(first, end))
 
-    def _select_rows(self, rows: slice) -> Samples:
+    def clip_to(self, span: Span) -> Samples:
+        """Return the same rows without their time outside a span, which each of them overlaps."""
+        starts = [*(max(start, span.start) for start in self.starts[:1]), *self.starts[1:]]
+        ends = [*self.ends[:-1], *(min(end, span.end) for end in self.ends[-1:])]
+        return self._replace(starts=starts, ends=ends, span=span)
+
+    def _slice(self, rows: slice) -> Samples:
         values = {metric: column[rows] for metric, column in self.values.items()}
         return self._replace(starts=self.starts[rows], ends=self.ends[rows], values=values)
 
@@ -157,14 +165,38 @@ def parse_samples(
     inherits the RRD data of earlier machines with its ID. `for_table` adds the metrics that only
     the usage table needs. `is_memory_on_node` chooses a VM's memory figure; by default the rows do.
     """
+    samples, rows = _select_rows(data, period, lambda row: "maxcpu" in row or "cpu" in row, created)
+    if is_too_coarse(period, samples.step):
+        period = Span(min(samples.starts[0], period.start), max(samples.ends[-1], period.end))
+    rows = [row if "cpu" in row else RrdRow() for row in rows]
+    columns = _parse_columns(rows, combine, is_memory_on_node)
+    if for_table:
+        for metric, name in FIELD_BY_TABLE_METRIC.items():
+            columns[metric] = _parse_column(rows, name)
+    return samples._replace(values=columns).clip_to(period)
+
+
+def parse_storage_samples(data: object, period: Span) -> Samples:
+    """Parse a storage's RRD response. A row has no figures if the storage was inactive."""
+    samples, rows = _select_rows(data, period, lambda row: "used" in row and row.get("total"))
+    sizes = _parse_column(rows, "total")
+    ratios = _combine_columns(truediv, _parse_column(rows, "used"), sizes)
+    columns = {Metric.STORAGE_SIZE: sizes, Metric.STORAGE_RATIO: ratios}
+    return samples._replace(values=columns).clip_to(period)
+
+
+def _select_rows(
+    data: object, period: Span, has_data: Callable[[RrdRow], object], created: float = 0
+) -> tuple[Samples, list[RrdRow]]:
+    """Return the rows with data that overlap a period, and samples that have only their times."""
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
     starts: list[float] = []
     ends: list[float] = []
-    measured_rows = []
+    selected = []
     step = 0
     for index, row in enumerate(rows):
         time = row["time"]
-        if time <= period.start or not ("maxcpu" in row or "cpu" in row):
+        if time <= period.start or not has_data(row):
             continue
         # After an upgrade to Proxmox VE 9, the old file's coarse rows precede the new file's. The
         # last old row is empty, and ends after the first new rows.
@@ -175,17 +207,9 @@ def parse_samples(
         if created <= start < min(time, period.end):
             starts.append(start)
             ends.append(time)
-            measured_rows.append(row if "cpu" in row else RrdRow())
+            selected.append(row)
             step = max(step, duration)
-    if is_too_coarse(period, step):
-        period = Span(min(starts[0], period.start), max(ends[-1], period.end))
-    elif starts:
-        starts[0], ends[-1] = max(starts[0], period.start), min(ends[-1], period.end)
-    columns = _parse_columns(measured_rows, combine, is_memory_on_node)
-    if for_table:
-        for metric, name in FIELD_BY_TABLE_METRIC.items():
-            columns[metric] = _parse_column(measured_rows, name)
-    return Samples(starts, ends, columns, step, period)
+    return Samples(starts, ends, {}, step, period), selected
 
 
 def is_too_coarse(period: Span, step: float) -> bool:

@@ -41,6 +41,7 @@ from ....cluster.storage.shared_space import (
 )
 from ....cluster.storage.storages import (
     NODE_STORAGE,
+    TYPES_WITHOUT_SIZE,
     fetch_merged_storages,
     fetch_untraced_storages,
     has_run_out,
@@ -73,7 +74,6 @@ from ..base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, id
 from .discard import explain_missing_discard
 from .shortages import Shortage, fetch_shortages
 
-TYPES_WITHOUT_SIZE = ("iscsi", "iscsidirect", "nvmeof", "esxi")  # they only pass on LUNs or guests
 MAX_MACHINES_LISTED = 3
 EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below its storage's usage
 # A storage can still hold disks that no configuration lists, such as those of a destroyed guest.

@@ -230,13 +230,6 @@ def test_a_storage_whose_thin_pool_does_not_exist_is_to_be_restricted(ask, pools
     assert ("Run pvesm status" in problem) is not is_missing
 
 
-@pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
-def test_a_period_says_that_it_does_not_cover_storage_usage(ask, tool):
-    line = "- how full the storages were in this period: only their current usage is read"
-    assert line in ask(tool=tool, since="1h").text
-    assert line not in ask(tool=tool).text
-
-
 def test_a_thin_pool_that_held_disks_may_have_failed(ask):
     disk = set_response("/nodes/pve2/qemu/300/config?current=1", {"scsi0": "local-lvm:vm-300"})
     text = ask(INACTIVE_THIN_STORAGE, THIN_STORAGE_CONFIG, disk).text

@@ -1,0 +1,94 @@
+"""Finds a node's longest backup task in each line of the overview's table, and in the period.
+
+A task belongs to the line in which it began, or to the first if it began before the period. Its
+duration is that of the whole task, including any wait for another backup.
+"""
+
+import math
+from bisect import bisect_right
+from operator import attrgetter
+from typing import NamedTuple
+
+from ...cluster.tasks.task import KILLED_STATUS, Task
+from ...cluster.tasks.task_lists import TaskHistory
+from ...text.formatting import format_duration, group_by, join_present
+from ...text.times import MINUTE, TimeFormatter
+from .intervals import Interval
+from .series import NO_DATA_CELL, Cell, Series
+
+# The lines of a node whose backups varied differ by at least this factor, and by this time.
+MIN_RATIO = 1.5
+MIN_DIFFERENCE = 5 * MINUTE
+NO_TASK_CELL = Cell("none on record")
+LATER_LINE_NOTE = "A backup task counts only for the line in which it began."
+
+
+class Longest(NamedTuple):
+    """The longest known task of a line. `is_complete` says that no other can have been longer."""
+
+    task: Task
+    seconds: int
+    is_complete: bool
+
+
+def build_backup_series(
+    history: TaskHistory, node: str, intervals: list[Interval], times: TimeFormatter
+) -> Series | None:
+    """Return None if the node has no task of a known duration in the period."""
+    tasks = history.list_node_tasks(node, *intervals[0].period, types=("vzdump",))
+    later_starts = [interval.whole.start for interval in intervals[1:]]
+    tasks_by_line = group_by(tasks, lambda task: bisect_right(later_starts, task.start_time))
+    # An offline node may have run on.
+    is_offline = node in history.reader.offline
+    record_start = math.inf if is_offline else history.find_start_of_record([node])
+    cells = []
+    figures = []
+    footnote = ""
+    for index, interval in enumerate(intervals):
+        line_tasks = tasks_by_line.get(index, [])
+        is_complete = record_start <= interval.part.start
+        if longest := _find_longest(line_tasks, is_complete, history.reader.now):
+            figures.append(longest)
+            cells.append(Cell(_format_task(longest), longest.seconds))
+        elif line_tasks or not is_complete:
+            cells.append(NO_DATA_CELL)
+        else:
+            cells.append(NO_TASK_CELL)
+            if any(figure.task.overlaps(*interval.part) for figure in figures):
+                footnote = LATER_LINE_NOTE
+    if not figures:
+        return None
+    highest = max(figures, key=attrgetter("seconds"))
+    has_varied = any(_is_much_shorter(figure, highest) for figure in figures)
+    began = f"began {times.format(highest.task.start_time)}" if has_varied else ""
+    summary = f"{node} {_format_task(highest._replace(is_complete=True), began)}"
+    return Series(f"longest backup task on {node}", cells, has_varied, summary, footnote)
+
+
+def _find_longest(tasks: list[Task], is_complete: bool, now: float) -> Longest | None:
+    """A task that died, as with its node, got its end time only when Proxmox noticed."""
+    figures = (
+        Longest(task, max(0, (task.end_time or int(now)) - task.start_time), is_complete)
+        for task in tasks
+        if task.status != KILLED_STATUS
+    )
+    return max(figures, key=attrgetter("seconds"), default=None)
+
+
+def _is_much_shorter(figure: Longest, highest: Longest) -> bool:
+    """A figure that is only a lower bound does not show that a line's tasks were shorter."""
+    return (
+        figure.is_complete
+        and not figure.task.is_running
+        and highest.seconds >= max(MIN_RATIO * figure.seconds, figure.seconds + MIN_DIFFERENCE)
+    )
+
+
+def _format_task(figure: Longest, began: str = "") -> str:
+    """Examples: 12 min, at least 12 min, 41 min (began Tue 01:00, with errors)."""
+    task = figure.task
+    duration = f"{'' if figure.is_complete else 'at least '}{format_duration(figure.seconds)}"
+    remarks = join_present(
+        began, task.failed and "with errors", task.is_running and "still running"
+    )
+    return f"{duration} ({remarks})" if remarks else duration

@@ -1,0 +1,107 @@
+"""Fetches the maxima in the storages' RRD data for a period, with one request per storage.
+
+Each node has its own rows of a storage, and only that node serves them. pvedaemon reads them from a
+local file, so a dead mount cannot hold up the request. A storage that has been disabled or removed
+since the period is not listed, and so is left out.
+"""
+
+from collections.abc import Collection
+from functools import partial
+from typing import NamedTuple
+
+from ...cluster.nodes.nodes import fetch_unresponsive_nodes
+from ...cluster.storage.storages import TYPES_WITHOUT_SIZE, fetch_node_storages
+from ...models import ProxmoxError, Storage
+from ...text.formatting import group_by
+from ...text.names import format_storage_names
+from ...text.period import Span
+from ...text.sanitize import quote
+from ...transport.endpoint import NO_GAP, Endpoint
+from ...transport.endpoints import NODE_STATUS
+from ...transport.reader import ClusterReader
+from ...transport.values import parse_int
+from .records import MAXIMA, choose_timeframe
+from .samples import Samples, parse_storage_samples
+
+OMITTED_TYPES = ("lvm", *TYPES_WITHOUT_SIZE)  # thick LVM may be wholly allocated
+NO_ROWS = "no data for this period"
+
+
+class StorageRecord(NamedTuple):
+    """A storage as one node has it now, and that node's rows, of which there is at least one."""
+
+    storage: Storage
+    samples: Samples
+
+    @property
+    def label(self) -> str:
+        return f"{quote(self.storage.storage)} on {self.storage.nodes[0]}"
+
+
+def fetch_storage_records(reader: ClusterReader, period: Span) -> list[StorageRecord]:
+    """Return the records in the order of the names. A storage without one becomes a gap."""
+    responding = set(reader.online) - fetch_unresponsive_nodes(reader, reader.online)
+    storages = _fetch_storages(reader, responding)
+    responses = reader.fetch_many(
+        {
+            index: _fetch_endpoint(reader, storage, period)
+            for index, storage in enumerate(storages)
+            if storage.nodes[0] in responding
+        }
+    )
+    records = []
+    failures: list[tuple[Storage, ProxmoxError | str]] = []
+    for index, storage in enumerate(storages):
+        silence = "offline" if storage.nodes[0] in reader.offline else "the node does not respond"
+        response = responses.get(index, silence)
+        if not isinstance(response, Samples):
+            failures.append((storage, response))
+        elif not response.starts:
+            failures.append((storage, NO_ROWS))
+        else:
+            records.append(StorageRecord(storage, response))
+    _record_gaps(reader, failures)
+    return records
+
+
+def _fetch_storages(reader: ClusterReader, responding: Collection[str]) -> list[Storage]:
+    """Return each local storage, and each shared one on the node that is likely to know most."""
+
+    def rank(storage: Storage) -> tuple[int, ...]:
+        (node,) = storage.nodes
+        uptime = parse_int(reader.nodes.get(node, {}).get("uptime")) or 0
+        is_prompt = node not in reader.timeouts  # the proof that it responds can be a cached one
+        return node in responding, bool(storage.active), is_prompt, bool(storage.total), uptime
+
+    storages = [
+        s for s in fetch_node_storages(reader, reader.online) if s.type not in OMITTED_TYPES
+    ]
+    storages.sort(key=lambda storage: (storage.storage, storage.nodes))
+    groups = group_by(storages, lambda s: (s.storage, s.shared or s.nodes[0]))
+    return [max(copies, key=rank) for copies in groups.values()]
+
+
+def _fetch_endpoint(reader: ClusterReader, storage: Storage, period: Span) -> Endpoint[Samples]:
+    (node,) = storage.nodes
+    version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
+    timeframe = choose_timeframe(version.removeprefix("pve-manager/"), period, reader.now)
+    return Endpoint(
+        f"nodes/{node}/storage/{storage.storage}/rrddata?timeframe={timeframe}{MAXIMA}",
+        NO_GAP,
+        throttle_per_node=True,
+        parse=partial(parse_storage_samples, period=period),
+    )
+
+
+def _record_gaps(reader: ClusterReader, failures: list[tuple[Storage, ProxmoxError | str]]) -> None:
+    """Record one gap for each node and kind of failure. RRD errors differ in their file's name."""
+
+    def classify(failure: tuple[Storage, ProxmoxError | str]) -> tuple[str, object]:
+        storage, reason = failure
+        return storage.nodes[0], reason if isinstance(
+            reason, str
+        ) else reason.status or reason.cause
+
+    for (node, _), group in group_by(failures, classify).items():
+        names = format_storage_names(storage.storage for storage, _ in group)
+        reader.gaps.add(f"past usage of {names}", group[0][1], node)

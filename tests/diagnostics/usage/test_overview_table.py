@@ -1,0 +1,507 @@
+"""Test the overview's section on storages, backups and IO wait. NOW is Thu 2026-12-17 19:03:20."""
+
+from datetime import UTC, datetime
+from functools import cache
+from urllib.parse import parse_qsl
+
+import pytest
+
+from src.text.times import DAY, HOUR, MINUTE
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.cluster import GIB
+from tests.support.faults import PVE3_OFFLINE, delay_response
+from tests.support.overrides import (
+    NODES,
+    ensure_response,
+    set_resource,
+    set_response,
+    set_row,
+    set_storage,
+)
+from tests.support.periods import list_section
+from tests.support.replay import normalize_path, record_requests
+from tests.support.request_queues import limit_request_queues
+from tests.support.rrd import UsageEpisode, build_node_metrics, build_rrd_rows
+from tests.support.scenarios import NOW, healthy_recording
+from tests.support.tasks import TASK_LIST_PATH, add_backup_task, add_task, forget_backups
+
+TITLE = "Storages, backups and IO wait over time"
+STORAGE_CAVEAT = "A brief peak can be missing, and writes can fail with space left."
+BACKUP_CAVEAT = "Tasks can be of different machines, and can wait for each other."
+NODE_METRICS = {"cpu": 0.2, "maxcpu": 16, "mem": GIB, "maxmem": 4 * GIB, "disk": 1, "maxdisk": 2}
+ROOT_DISK_SIZE = healthy_recording()["before"]["/nodes"]["data"][0]["maxdisk"]
+NO_RRD_FILE = "RRD error: opening '/var/lib/rrdcached/db/{}': No such file or directory"
+
+
+def at(text):
+    """Return a time in December 2026. Example: 15T03:00."""
+    return int(datetime.fromisoformat(f"2026-12-{text}").replace(tzinfo=UTC).timestamp())
+
+
+def between(start, end, **values):
+    return UsageEpisode(at(start), at(end), values or None)
+
+
+def filled(start, end, used, total=100):
+    """Return an episode of a storage, with its figures in GiB."""
+    return between(start, end, used=used * GIB, total=total * GIB)
+
+
+def set_rows(path, query, rows):
+    return set_response(normalize_path(f"/nodes/{path}/rrddata?{query}"), rows)
+
+
+def set_version(node, version):
+    def override(recorded):
+        status = ensure_response(recorded, f"/nodes/{node}/status")["data"]
+        status["pveversion"] = f"pve-manager/{version}.2.11/14a22df35955d97d"
+
+    return override
+
+
+def build_node_rows(query, version, *episodes):
+    metrics_at = build_node_metrics(NODE_METRICS, episodes, swing=0)
+    return build_rrd_rows(metrics_at, dict(parse_qsl(query)), NOW, version)
+
+
+build_steady_node_rows = cache(build_node_rows)
+
+
+class Week:
+    """The healthy cluster without backups, from Sunday 2026-12-13. Only pve1 has RRD data."""
+
+    def __init__(self, ask, version):
+        self.version = version
+        self.timeframe = "week"
+        self.overrides = [forget_backups, set_response("/version", {"version": f"{version}.2.11"})]
+        self.overrides += [set_version(node, version) for node in NODES]
+        self._ask = ask
+        self.set_io_wait("pve1")
+
+    def set_io_wait(self, node, *episodes):
+        query = f"timeframe={self.timeframe}"
+        build = build_node_rows if episodes else build_steady_node_rows
+        self.overrides.append(set_rows(node, query, build(query, self.version, *episodes)))
+
+    def add_storage(self, name, *episodes, used=50, total=100, nodes=("pve1",), **options):
+        """Add a storage whose figures are in GiB. Several `nodes` make it shared."""
+        figures = {"used": int(used * GIB), "total": int(total * GIB)}
+        fields = {"content": "images", "shared": int(len(nodes) > 1)}
+        kind = options.get("kind", "nfs")
+
+        def metrics_at(moment):
+            return next((e.values or {} for e in episodes if e.start < moment <= e.end), figures)
+
+        query = f"timeframe={options.get('timeframe', self.timeframe)}&cf=MAX"
+        version = options.get("version", self.version)
+        rows = build_rrd_rows(metrics_at, dict(parse_qsl(query)), NOW, version)
+        for node in nodes:
+            resource = {"type": "storage", "storage": name, "node": node, "status": "available"}
+            resource |= {"plugintype": kind, "disk": figures["used"], "maxdisk": figures["total"]}
+            row = {"type": kind, "enabled": 1, "active": 1} | figures
+            self.overrides += [
+                set_resource(f"storage/{node}/{name}", **resource, **fields),
+                set_row(f"/nodes/{node}/storage", "storage", name, **row, **fields),
+                set_rows(f"{node}/storage/{name}", query, rows),
+            ]
+
+    def add_backup(self, start, minutes, node="pve1", **changes):
+        changes = {"endtime": at(start) + minutes * MINUTE} | changes
+        self.overrides.append(add_backup_task(at(start), 100, node=node, **changes))
+
+    def add_nightly_backups(self, *durations, node="pve1"):
+        for day, minutes in enumerate(durations, 14):
+            self.add_backup(f"{day}T01:00", minutes, node)
+
+    def ask(self, *overrides, since="2026-12-13", **arguments):
+        return self._ask(*self.overrides, *overrides, since=since, **arguments)
+
+    def read(self, *overrides, **arguments):
+        return [line.strip() for line in list_section(self.ask(*overrides, **arguments), TITLE)]
+
+    def read_column(self, *overrides, **arguments):
+        lines = [line for line in self.read(*overrides, **arguments) if " | " in line]
+        return [line.split(" | ")[1] for line in lines[1:]]
+
+
+@pytest.fixture(params=[8, 9])
+def week(request, ask):
+    return Week(ask, request.param)
+
+
+def storage_sentence(figures):
+    return f"Storages were at least this full: {figures}. {STORAGE_CAVEAT}"
+
+
+def backup_sentence(figures):
+    return f"Longest backup task on record: {figures}. {BACKUP_CAVEAT}"
+
+
+def test_the_text_and_the_notes_have_the_sentences_and_the_table(week):
+    full = filled("16T03:00", "16T05:00", 100)
+    week.add_storage("backups", filled("15", "16", 84), full, used=82)
+    week.add_storage("a-disk", used=31)
+    week.add_nightly_backups(12, 64)
+    week.add_backup("16T01:00", 41, status="job errors")
+    week.add_nightly_backups(18, 17, 18, 17, node="pve2")
+    week.set_io_wait("pve1", between("15", "18", iowait=0.08))
+    answer = week.ask()
+    entries = [
+        storage_sentence('"backups" on pve1 100% (first recorded Wed 03:00), "a-disk" on pve1 31%'),
+        backup_sentence("pve1 1 h 4 min (began Tue 01:00), pve2 18 min"),
+        """Figures that varied:
+  day | highest use of "backups" on pve1 | longest backup task on pve1 | average IO wait on pve1
+  Sun 2026-12-13 | 82% | none on record | 0%
+  Mon 2026-12-14 | 82% | 12 min | 0%
+  Tue 2026-12-15 | 84% | 1 h 4 min | 8%
+  Wed 2026-12-16 | 100% | 41 min (with errors) | 8%
+  Thu 2026-12-17 | 82% | none on record | 8% | 00:00 to 19:03 only""",
+    ]
+    assert "\n- ".join([f"\n\n{TITLE}", *entries]) + "\n\n" in answer.text
+    assert [note for note in answer.data["notes"] if note in entries] == entries
+
+
+def test_steady_figures_have_no_time_and_no_table(week):
+    week.add_storage("tank", filled("15", "16", 54))
+    week.add_nightly_backups(20, 29, 20, 20)
+    week.set_io_wait("pve1", between("15", "16", iowait=0.02))
+    assert week.read() == [storage_sentence('"tank" on pve1 54%'), backup_sentence("pve1 29 min")]
+
+
+def test_a_period_without_rows_or_backups_has_no_section(week):
+    assert TITLE not in week.ask().text
+
+
+def test_the_section_adds_no_finding_or_field(week):
+    week.add_storage("tank")
+    quiet = week.ask().data
+    week.add_storage("tank", filled("15", "16", 100))
+    full = week.ask().data
+    assert {name for name in full if full[name] != quiet[name]} == {"notes"}
+
+
+@pytest.mark.parametrize(
+    ("usual", "highest", "has_varied"),
+    [(80, 84, False), (80, 85, True), (87, 89, False), (88, 90, True), (94, 95, False)],
+)
+def test_a_storage_varies_by_5_points_or_by_2_from_90_percent(week, usual, highest, has_varied):
+    week.add_storage("tank", filled("15", "16", highest), used=usual)
+    text = "\n".join(week.read())
+    assert f'"tank" on pve1 {highest}%' in text
+    assert ("first recorded Tue 00:00" in text) is ("Figures that varied" in text) is has_varied
+
+
+def test_the_time_is_that_of_the_first_row_with_the_percentage(week):
+    week.add_storage("tank", filled("15", "15T06:00", 96.8), filled("15", "17", 97.2))
+    assert week.read()[0] == storage_sentence('"tank" on pve1 97% (first recorded Tue 00:00)')
+
+
+def test_under_three_lines_give_a_time_but_no_table(week):
+    week.timeframe = "day"
+    week.set_io_wait("pve1")
+    week.add_storage("tank", filled("17T03:00", "17T03:30", 99))
+    assert week.read(since="02:50", until="03:10") == [
+        storage_sentence('"tank" on pve1 99% (first recorded 03:00)')
+    ]
+
+
+def test_the_present_usage_counts_only_if_the_period_reaches_the_present(week):
+    week.add_storage("tank")
+    now_full = set_storage("tank", "pve1", used=97 * GIB)
+    assert week.read(now_full)[0] == storage_sentence('"tank" on pve1 97% (first recorded 19:03)')
+    assert week.read_column(now_full) == ["50%"] * 4 + ["97%"]
+    assert week.read(now_full, until="1m") == [storage_sentence('"tank" on pve1 50%')]
+
+
+def test_a_row_with_an_enlargement_gives_only_a_lower_bound(week):
+    before = filled("01", "15T04:10", 50)
+    week.add_storage("tank", filled("15T03:00", "15T03:10", 45, 50), before, used=50)
+    assert week.read() == [storage_sentence('"tank" on pve1 50%')]
+
+
+def test_a_pool_that_was_enlarged_and_trimmed_keeps_its_earlier_rows(week):
+    week.add_storage("thin", filled("01", "16", 99), used=40, total=400, kind="lvmthin")
+    assert week.read()[0] == storage_sentence(
+        '"thin" on pve1 99% of 100.0 GiB (first recorded Sun 00:00)'
+    )
+    assert week.read_column() == ["99% of 100.0 GiB"] * 3 + ["10% of 400.0 GiB"] * 2
+
+
+@pytest.mark.parametrize(("size", "figure"), [(110, "50%"), (111, "50% of 100.0 GiB")])
+def test_the_size_is_given_if_the_present_one_differs_by_over_a_tenth(week, size, figure):
+    week.add_storage("tank")
+    resized = set_storage("tank", "pve1", total=size * GIB)
+    assert week.read(resized, until="2026-12-16") == [storage_sentence(f'"tank" on pve1 {figure}')]
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "has_size"),
+    [("usb", "dir", True), ("local", "dir", False), ("nas2", "nfs", False)],
+)
+def test_a_directory_with_the_root_disks_size_has_its_size(week, name, kind, has_size):
+    size = ROOT_DISK_SIZE / GIB
+    week.add_storage(name, used=size / 2, total=size, kind=kind)
+    figure = f"50% of {size:.1f} GiB" if has_size else "50%"
+    assert week.read() == [storage_sentence(f'"{name}" on pve1 {figure}')]
+
+
+def test_a_time_without_rows_is_named_and_its_lines_are_joined(week):
+    week.add_storage("tank", filled("14", "15", 70), between("15", "17"))
+    assert week.read(until="2026-12-17 18:00") == [
+        storage_sentence(
+            '"tank" on pve1 70% (first recorded Mon 00:00, no data for 42% of the period)'
+        ),
+        "Figures that varied:",
+        'day | highest use of "tank" on pve1',
+        "Sun 2026-12-13 | 50%",
+        "Mon 2026-12-14 | 70%",
+        "Tue 2026-12-15 to Wed 2026-12-16 | no data",
+        "Thu 2026-12-17 | 50% | 00:00 to 18:00 only",
+    ]
+
+
+def list_storage_requests(urls):
+    return [url.partition("/nodes/")[2] for url in urls if "/storage/" in url and "cf=MAX" in url]
+
+
+def test_a_period_sends_one_request_for_each_storage_with_a_size(week, monkeypatch):
+    week.add_storage("share", nodes=NODES)
+    week.add_storage("luns", used=0, total=0, kind="iscsi")
+    urls = record_requests(monkeypatch)
+    week.ask(since=None)
+    assert list_storage_requests(urls) == []
+    text = week.ask().text
+    storages = [f"{node}/storage/local" for node in NODES] + [
+        "pve1/storage/nas",
+        "pve1/storage/share",
+    ]
+    assert list_storage_requests(urls) == [f"{s}/rrddata?timeframe=week&cf=MAX" for s in storages]
+    assert "shared-lvm" not in text
+    assert "luns" not in text
+
+
+def set_uptime(node, days):
+    return set_row("/nodes", "node", node, uptime=days * DAY)
+
+
+def hang_node(node):
+    paths = ("lxc", "qemu", "storage", "disks/zfs")
+    return [delay_response(f"/nodes/{node}/{path}", 3600) for path in paths]
+
+
+@pytest.mark.parametrize(
+    ("overrides", "node"),
+    [
+        ([], "pve3"),
+        ([set_storage("share", "pve3", active=0, total=0, used=0)], "pve2"),
+        ([PVE3_OFFLINE], "pve2"),
+        (hang_node("pve3"), "pve2"),
+        ([set_storage("share", node, active=0, total=0, used=0) for node in NODES], "pve3"),
+    ],
+    ids=["longest uptime", "inactive", "offline", "hung", "inactive everywhere"],
+)
+def test_a_shared_storage_is_read_from_the_node_that_knows_most(week, overrides, node):
+    week.add_storage("share", nodes=NODES)
+    lines = week.read(set_uptime("pve2", 40), set_uptime("pve3", 50), *overrides)
+    assert lines == [storage_sentence(f'"share" on {node} 50%')]
+
+
+@pytest.mark.parametrize(
+    ("version", "since", "timeframe"),
+    [(8, "65m", "hour"), (9, "65m", "day"), (8, "8d", "week"), (9, "8d", "month")],
+)
+def test_the_timeframe_reaches_the_start_on_the_nodes_own_version(week, version, since, timeframe):
+    week.add_storage("tank", nodes=["pve2"], version=version, timeframe=timeframe)
+    lines = week.read(set_version("pve2", version), since=since)
+    assert lines[0] == storage_sentence('"tank" on pve2 50%')
+
+
+def test_a_storage_with_coarser_rows_than_the_period_says_by_how_much(ask):
+    week = Week(ask, 9)
+    week.add_storage("new", filled("15T23:30", "16", 80))
+    week.add_storage("old", filled("15T04:00", "15T05:00", 70), nodes=["pve2"], version=8)
+    answer = week.ask(set_version("pve2", 8))
+    assert "Usage has a resolution of 30 min." in answer.text
+    assert list_section(answer, TITLE)[:2] == [
+        storage_sentence(
+            '"new" on pve1 80% (first recorded Tue 23:30), "old" on pve2 70% (first recorded Tue '
+            "03:00)"
+        ),
+        'For "old" on pve2, times and the edges of the period can be off by up to 3 h.',
+    ]
+
+
+def test_a_storage_without_rows_or_a_response_is_not_checked(week):
+    week.add_storage("fresh", between("01", "18"))
+    week.add_storage("local")
+    errors = [
+        set_response(
+            normalize_path(f"/nodes/pve2/storage/{name}/rrddata?timeframe=week&cf=MAX"),
+            None,
+            500,
+            NO_RRD_FILE.format(name),
+        )
+        for name in ("local", "usb")
+    ]
+    week.add_storage("usb", nodes=["pve2"])
+    answer = week.ask(PVE3_OFFLINE, *errors)
+    gaps = [line for line in answer.data["not_seen"] if "past usage of storage" in line]
+    assert len(gaps) == 3
+    assert 'past usage of storages "fresh", "nas" on pve1: no data for this period' in gaps
+    assert any('storages "local", "usb" on pve2: ' in gap and "RRD error" in gap for gap in gaps)
+    assert any('storage "local"' in gap and gap.endswith(" on pve3: offline") for gap in gaps)
+    assert list_section(answer, TITLE) == [storage_sentence('"local" on pve1 50%')]
+
+
+def test_each_kind_has_three_columns_and_a_sentence_names_the_others(week):
+    for number in range(12):
+        week.add_storage(f"s{number}", filled("15", "16", 60 + number))
+    week.add_nightly_backups(5, 30, 30)
+    sentence, _, _, heading, *_, others = week.read()
+    assert sentence.startswith('Storages were at least this full: "s11" on pve1 71% (first')
+    assert '"s2" on pve1 62% (first recorded Tue 00:00) and 2 more. ' in sentence
+    columns = [f'highest use of "s{number}" on pve1' for number in reversed(range(12))]
+    assert heading == " | ".join(["day", *columns[:3], "longest backup task on pve1"])
+    assert others == f"These varied too, but have no column: {', '.join(columns[3:])}."
+
+
+@pytest.mark.parametrize(
+    ("durations", "has_varied"),
+    [((20, 30), True), ((20, 29), False), ((1, 6), True), ((1, 5), False), ((60,), False)],
+)
+def test_backups_vary_by_a_half_and_by_5_minutes(week, durations, has_varied):
+    week.add_nightly_backups(*durations)
+    text = "\n".join(week.read())
+    assert ("(began Tue 01:00)" in text) is ("Figures that varied" in text) is has_varied
+
+
+def test_a_task_counts_for_the_line_in_which_it_began_or_for_the_first(week):
+    week.add_backup("12T01:00", 600)
+    week.add_backup("12T23:30", 45)
+    week.add_backup("15T01:00", 3, id="100")
+    week.add_backup("15T23:00", 120)
+    assert week.read() == [
+        backup_sentence("pve1 2 h (began Tue 23:00)"),
+        "Figures that varied:",
+        "day | longest backup task on pve1",
+        "Sun 2026-12-13 | 45 min",
+        "Mon 2026-12-14 | none on record",
+        "Tue 2026-12-15 | 2 h",
+        "Wed 2026-12-16 00:00 to Thu 2026-12-17 19:03 | none on record",
+        "A backup task counts only for the line in which it began.",
+    ]
+
+
+def test_a_running_task_is_marked_and_varies_only_by_being_longer(week):
+    def run_since(start):
+        log = [{"n": 1, "t": "INFO: starting new backup job: vzdump --all 1 --storage nas"}]
+        row = {"upid": f"UPID:pve1:{at(start)}:vzdump::root@pam:", "node": "pve1", "id": ""}
+        return add_task(row | {"type": "vzdump", "user": "root@pam", "starttime": at(start)}, log)
+
+    week.add_nightly_backups(30, 30, 30)
+    assert week.read(run_since("17T19:00")) == [backup_sentence("pve1 30 min")]
+    assert week.read(run_since("17T17:00"))[0] == backup_sentence(
+        "pve1 2 h 3 min (began 17:00, still running)"
+    )
+    assert week.read_column(run_since("17T17:00"))[-1] == "2 h 3 min (still running)"
+
+
+def test_a_task_that_died_with_its_node_has_no_duration(week):
+    week.add_nightly_backups(10, 30)
+    week.add_backup("16T01:00", 420, status="unexpected status")
+    assert week.read()[0] == backup_sentence("pve1 30 min (began Tue 01:00)")
+    assert week.read_column() == ["none on record", "10 min", "30 min", "no data", "none on record"]
+
+
+def forget_tasks_before(time):
+    """Fill the task list of pve1, so that the node may have discarded older tasks."""
+
+    def override(recorded):
+        row = {"node": "pve1", "type": "vncproxy", "id": "100", "user": "root@pam", "status": "OK"}
+        row |= {"starttime": time, "endtime": time}
+        upid = f"UPID:pve1:00000000:{{:08X}}:{time:08X}:vncproxy:100:root@pam:"
+        rows = ensure_response(recorded, TASK_LIST_PATH.format("pve1"))["data"]
+        rows += [row | {"upid": upid.format(number)} for number in range(800)]
+
+    return override
+
+
+def test_forgotten_tasks_leave_no_data_or_a_lower_bound(week):
+    week.add_backup("15T14:00", 2)
+    week.add_backup("16T01:00", 30)
+    forgotten = forget_tasks_before(at("15T12:00"))
+    assert week.read(forgotten) == [backup_sentence("pve1 30 min")]
+    week.add_backup("17T01:00", 60)
+    assert week.read_column(forgotten) == ["no data", "at least 2 min", "30 min", "1 h"]
+
+
+def test_unread_tasks_leave_no_data(week):
+    week.add_backup("16T01:00", 10)
+    week.add_backup("17T01:00", 30)
+    week.add_backup("15T01:00", 5, id="100")
+    unread = set_response(TASK_LIST_PATH.format("pve1"), None, 500)
+    assert week.read_column(unread) == ["no data", "at least 5 min", "10 min", "30 min"]
+
+
+def test_an_offline_node_has_only_the_longest_of_its_known_tasks(week):
+    week.add_nightly_backups(5, 10, 60, node="pve3")
+    assert week.read(PVE3_OFFLINE) == [backup_sentence("pve3 1 h")]
+
+
+def test_the_durations_need_no_log(week):
+    def lose_logs(recorded):
+        for path, response in recorded["before"].items():
+            if path.endswith("/log"):
+                response |= {"status": 500, "data": None}
+
+    week.add_nightly_backups(10, 30, 30, 30)
+    assert week.read_column(lose_logs)[1:] == ["10 min", "30 min", "30 min", "30 min"]
+
+
+@pytest.mark.parametrize(("io_wait", "has_column"), [(0.02, False), (0.03, True)])
+def test_the_io_wait_varies_by_3_points(week, io_wait, has_column):
+    week.set_io_wait("pve1", between("15", "16", iowait=io_wait))
+    assert week.read_column() == (["0%", "0%", "3%", "0%", "0%"] if has_column else [])
+
+
+def test_the_io_wait_of_lines_under_a_day_does_not_count(week):
+    week.set_io_wait("pve1", between("16", "16T06:00", iowait=0.4))
+    assert week.read(since="2026-12-15") == []
+
+
+@pytest.mark.parametrize(("hours", "has_column"), [(15, False), (18, True)])
+def test_the_io_wait_of_a_day_needs_18_hours_of_data(week, hours, has_column):
+    gap = UsageEpisode(at("15") + hours * HOUR, at("16"), None)
+    week.set_io_wait("pve1", between("15", "16", iowait=0.2), gap)
+    column = ["0%", "0%", "20% (data for only 18 h)", "0%", "0%"]
+    assert week.read_column() == (column if has_column else [])
+
+
+def test_a_list_of_machines_points_to_the_overview(ask):
+    gap = "- how full the storages were in this period: call list_infrastructure with the same"
+    assert gap in ask(tool="list_machines", since="1h").text
+    assert gap not in ask(tool="list_machines").text + ask(since="1h").text
+
+
+def test_the_requests_displace_nothing_on_a_slow_link_beside_a_hung_node(ask, monkeypatch):
+    week = Week(ask, 9)
+    for number in range(4):
+        week.add_storage(f"share{number}", nodes=NODES)
+
+    def call():
+        cluster = ChangingCluster(healthy_recording(*week.overrides, *hang_node("pve3")))
+        cluster.start(monkeypatch)
+        limit_request_queues(monkeypatch, cluster.clock)
+        return new_client().get_overview(since="2026-12-14"), cluster.clock.now
+
+    monkeypatch.setattr("tests.support.replay.ROUND_TRIP_SECONDS", 0.3)
+    overview, seconds = call()
+    monkeypatch.setattr("src.reports.infrastructure.fetch_figures_over_time", lambda *_: [])
+    without, seconds_without = call()
+    assert sum(note.count(" on pve1 50%") for note in overview.notes) == 4
+    assert (overview.attention, overview.done) == (without.attention, without.done)
+    added_gaps = set(overview.not_seen) - set(without.not_seen)
+    assert set(without.not_seen) <= set(overview.not_seen)
+    assert all(gap.startswith("past usage of storage") for gap in added_gaps)
+    assert 'past usage of storage "local" on pve3: the node does not respond' in added_gaps
+    assert seconds - seconds_without == pytest.approx(3 * 0.3)  # pve1 has six, two at a time
