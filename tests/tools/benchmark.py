@@ -49,6 +49,8 @@ CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machi
 # These take seconds. Only the 24 h period includes a peak.
 SLOW_CALL_ROUNDS = 9
 GROWTH_ROUNDS = 3
+PERIOD_CLUSTERS = ((1, 25, 4), (1, 25, 40), (16, 400, 40), (16, 400, 400))  # the last: storages
+DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
     (16, 400, "list_infrastructure", {"since": "12h"}),
@@ -117,12 +119,12 @@ def measure_times(runs: Sequence[Callable[[], None]], rounds: int = ROUNDS) -> l
     return [[measure_time(run) for run in runs] for _ in range(rounds + 1)][1:]
 
 
-def measure_call(server: Server, tool: str) -> dict[str, float]:
+def measure_call(server: Server, tool: str, **arguments: str) -> dict[str, float]:
     """Return a call's duration, the server's CPU time, and the connections that it leaves open."""
     process = psutil.Process(server.process.pid)
     cpu_before = sum(process.cpu_times()[:2])
     return {
-        "time": measure_time(partial(call_tool, server, tool)),
+        "time": measure_time(partial(call_tool, server, tool, **arguments)),
         "CPU time": 1000 * (sum(process.cpu_times()[:2]) - cpu_before),
         "connections": len(process.net_connections("tcp")),
     }
@@ -270,6 +272,22 @@ def measure_growth(checkouts: list[Path]) -> None:
         print_row(f"CPU: {label}", times)
 
 
+def measure_periods(checkouts: list[Path]) -> None:
+    """Print the cost of a period's overview, with a usual and a tenfold number of storages."""
+    for nodes, machines, storages in PERIOD_CLUSTERS:
+        options = {"with_rrd": True, "storages": storages - DEFAULT_STORAGES_PER_NODE * nodes}
+        with (
+            serve_in_subprocess(nodes, machines, LATENCY, **options) as environ,
+            ExitStack() as stack,
+        ):
+            servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            for since in ("24h", "7d"):
+                runs = [
+                    partial(measure_call, s, "list_infrastructure", since=since) for s in servers
+                ]
+                print_figures(f"since={since}, {nodes} nodes, {storages} storages", runs)
+
+
 def measure_slow_calls(checkouts: list[Path]) -> None:
     """Print the duration and peak server memory of tool calls on a cluster with RRD data."""
     for nodes, machines, tool, arguments in SLOW_CALL_CASES:
@@ -305,6 +323,7 @@ def main() -> None:
     parser.add_argument("--headline", action="store_true", help="measure only the headline figures")
     parser.add_argument("--start", action="store_true", help="measure only the start")
     parser.add_argument("--growth", action="store_true", help="measure only how the cost grows")
+    parser.add_argument("--periods", action="store_true", help="measure only a period's overview")
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
@@ -315,6 +334,9 @@ def main() -> None:
         return
     if options.growth:
         measure_growth(checkouts)
+        return
+    if options.periods:
+        measure_periods(checkouts)
         return
     measure_headline_times(checkouts)
     if options.headline:
@@ -327,6 +349,7 @@ def main() -> None:
     measure_storage_times(checkouts)
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)
+    measure_periods(checkouts)
     measure_growth(checkouts)
 
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from itertools import cycle
 from typing import Any
 
 from aiohttp import web
@@ -138,31 +139,52 @@ def build_ha_responses(vm_ids_by_node: dict[str, tuple[int, ...]]) -> dict[str, 
     return {"/cluster/ha/rules": rules}
 
 
-def build_storage_responses(count: int) -> dict[str, Any]:
-    """Return the responses, by path, for growing storages on one ZFS pool of pve01."""
+def build_storage_responses(count: int, nodes: list[str]) -> dict[str, Any]:
+    """Return the responses, by path, for growing storages on one ZFS pool of each node."""
     free = 900 << 30
-    responses: dict[str, Any] = {"/storage": [], "/nodes/pve01/storage": []}
-    for number in range(count):
+    responses: dict[str, Any] = {"/storage": []}
+    for number, node in zip(range(count), cycle(nodes)):
         name, used = f"zfs{number}", (100 + 3 * number) << 30
         row = {"storage": name, "type": "zfspool", "content": "images"}
-        responses["/storage"].append(row | {"pool": f"tank/{name}"})
+        responses["/storage"].append(row | {"pool": f"tank/{name}", "nodes": node})
         figures = {"active": 1, "enabled": 1, "used": used, "total": used + free, "avail": free}
-        responses["/nodes/pve01/storage"].append(row | figures)
-        responses[f"/nodes/pve01/storage/{name}/rrddata"] = [
+        responses.setdefault(f"/nodes/{node}/storage", []).append(row | figures)
+        responses[f"/nodes/{node}/storage/{name}/rrddata"] = [
             {"time": NOW - age, "used": used - (age << 30) // DAY * 5, "total": used + free}
             for age in range(7 * DAY, 0, -3 * HOUR)
         ]
     return responses
 
 
+def measure_storage(moment: int) -> dict[str, float]:
+    """Return the figures of a storage that fills by a tenth each day, and is then cleaned up."""
+    return {"total": 1000 << 30, "used": (500 + 100 * (moment % DAY) / DAY) * 1024**3}
+
+
+METRICS_BY_SUBJECT = {
+    "guest": build_guest_metrics(NORMAL_USAGE),
+    "guest with peak": build_guest_metrics(NORMAL_USAGE, [CPU_PEAK]),
+    "node": build_node_metrics(NORMAL_USAGE),
+    "node with peak": build_node_metrics(NORMAL_USAGE, [CPU_PEAK]),
+    "storage": measure_storage,
+}
+
+
+def choose_rrd_subject(path: list[str]) -> str:
+    """Return a key of METRICS_BY_SUBJECT. `path` begins with the node's name."""
+    if "storage" in path:
+        return "storage"
+    subject = "guest" if len(path) > 2 else "node"
+    return f"{subject} with peak" if path[0] == CPU_PEAK_NODE else subject
+
+
 @cache
-def build_rrd_body(is_guest: bool, has_peak: bool, timeframe: str, consolidation: str) -> bytes:
+def build_rrd_body(subject: str, timeframe: str, consolidation: str) -> bytes:
     """Return a full-size `rrddata` response body. Like pveproxy, compress it with gzip.
 
-    A day has 1,440 rows and about 600 kB before compression.
+    A day of a node or guest has 1,440 rows and about 600 kB before compression.
     """
-    episodes = [CPU_PEAK] if has_peak else []
-    source = (build_guest_metrics if is_guest else build_node_metrics)(NORMAL_USAGE, episodes)
+    source = METRICS_BY_SUBJECT[subject]
     rows = build_rrd_rows(source, {"timeframe": timeframe, "cf": consolidation}, NOW)
     # Like Perl, write 15 significant digits and no spaces.
     rows = json.loads(json.dumps(rows), parse_float=lambda text: float(f"{float(text):.15g}"))
@@ -185,7 +207,7 @@ def build_cluster(
     `with_rrd` adds full-size RRD data. All machines are then running, to match that data.
     `forgotten` is the number of stopped machines that have no task.
     `backups` adds a backup job in one of the BACKUP_STATES.
-    `storages` is the number of growing storages on the first node.
+    `storages` is the number of growing storages, which are spread over the nodes.
     `jobs` is the number of backup jobs that start together.
     `ha` lets HA manage all machines, in one of the HA_STATES.
     """
@@ -219,7 +241,7 @@ def build_cluster(
         pve.storages["nas"] = BACKUP_STORAGE
         rows = build_backup_storage_rows()
         responses |= {f"/nodes/{node}/storage/nas/rrddata": rows for node in pve.nodes}
-    responses |= build_storage_responses(storages) if storages else {}
+    responses |= build_storage_responses(storages, list(pve.nodes)) if storages else {}
     responses |= build_job_responses(jobs, machines) if jobs else {}
     responses |= build_ha_responses(vm_ids_by_node) if ha == "one rule per node" else {}
     if ha:
@@ -230,6 +252,11 @@ def build_cluster(
         """Respond without the corrections of `Cluster`, which would slow the benchmark down."""
         path = request.path.removeprefix("/api2/json")
         _, top, *rest = path.split("/")
+        if with_rrd and rest[-1:] == ["rrddata"]:
+            timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
+            body = build_rrd_body(choose_rrd_subject(rest), timeframe, consolidation)
+            headers = {"Content-Encoding": "gzip"}
+            return web.Response(body=body, headers=headers, content_type="application/json")
         if path in responses:
             data = json.dumps(responses[path])
         elif path == "/cluster/tasks":
@@ -246,11 +273,6 @@ def build_cluster(
             data = json.dumps(build_node_status(cluster.node_usage(rest[0])))
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]], backups)
-        elif with_rrd and rest[-1:] == ["rrddata"] and "storage" not in rest:
-            timeframe, consolidation = request.query["timeframe"], request.query.get("cf", "")
-            body = build_rrd_body(len(rest) > 2, rest[0] == CPU_PEAK_NODE, timeframe, consolidation)
-            headers = {"Content-Encoding": "gzip"}
-            return web.Response(body=body, headers=headers, content_type="application/json")
         elif "agent" in rest:
             data = json.dumps({"result": AGENT_RESULTS[rest[-1]]})
         elif (healthy_data := healthy.find_response(path, healthy.RESPONSES)) is not None:

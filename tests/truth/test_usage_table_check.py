@@ -1,5 +1,6 @@
 """The check of the usage table notices a false line."""
 
+import re
 from dataclasses import replace
 from random import Random
 
@@ -63,12 +64,23 @@ def test_the_true_table_passes(case: Case) -> None:
         (" | data for only 30 min", ""),
         ("only 30 min", "only 10 min"),
         (" | 08:00 to 08:30 only", ""),
-        ("00:00 | 10% (10%) | 2.0 GiB | 205 KiB/s | 205 KiB/s", "00:00 to 01:00 | no data"),
         ("04:00 to 06:00", "04:00 to 05:00"),
     ],
 )
 def test_a_false_line_fails(case: Case, true: str, false: str) -> None:
     assert list_kinds(case, true, false) == {Kind.FALSE}
+
+
+def test_a_line_with_load_is_not_without_data(case: Case) -> None:
+    first_line = re.search("00:00 .*", case.usage_tables[0])[0]
+    assert list_kinds(case, first_line, "00:00 to 01:00 | no data") == {Kind.FALSE}
+
+
+def test_only_proxmox_9_has_a_wait_and_a_false_one_fails(case: Case) -> None:
+    has_waits = "waits for disk" in case.usage_tables[0]
+    assert has_waits is (case.history.version == 9)
+    if has_waits:
+        assert list_kinds(case, "iB/s | 50%", "iB/s | 40%") == {Kind.FALSE}
 
 
 def test_an_unknown_line_is_unreadable(case: Case) -> None:

@@ -60,7 +60,7 @@ class Case:
 
     @property
     def sentences(self) -> list[str]:
-        tables = self.usage_tables
+        tables = self.usage_tables + self.figures_over_time
         return [
             text for name in SENTENCE_FIELDS for text in self.get_list(name) if text not in tables
         ]
@@ -69,6 +69,12 @@ class Case:
     def usage_tables(self) -> list[str]:
         """The notes that `usage_table.py` checks line by line."""
         return list(filter(USAGE_TABLE.match, self.get_list("notes")))
+
+    @property
+    def figures_over_time(self) -> list[str]:
+        """The notes that `overview_table.py` checks."""
+        patterns = (phrases.STORAGE_FIGURES, phrases.BACKUP_DURATIONS, phrases.VARIED_FIGURES)
+        return [note for note in self.get_list("notes") if any(p.match(note) for p in patterns)]
 
     @property
     def is_impaired(self) -> bool:

@@ -228,6 +228,9 @@ LONGEST_GAP = re.compile(r"longest gap: [^;]*")
 GAP_FROM_START = re.compile(r"^the period's start")
 GAP_TO_END = re.compile(r"the period's end$")
 EARLIER_TIMES = re.compile(r"and (?P<count>\d+) earlier times?")
+STORAGE_FIGURES = re.compile(r"Storages were at least this full: ")
+BACKUP_DURATIONS = re.compile(r"Longest backup task on record: ")
+VARIED_FIGURES = re.compile(r"Figures that varied:")
 MACHINE_COUNT = re.compile(r"(?P<count>\d+) (?P<status>running|stopped)")
 
 # What the other checks read.
@@ -271,7 +274,9 @@ NO_CLAIM = (
     r"as after (?:a crash, a power failure or )?a lost network$",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",
     r"^Only Proxmox's own packages were checked.*",
-    r"how full the storages were in this period: only their current usage is read",
+    r"how full the storages were in this period: call list_infrastructure .*",
+    r"^A backup task counts only for the line in which it began$|^These varied too.*",
+    r"^A backup of a stopped VM counts as running$",
     r"^this is the latest backup",
     r"^This count is for the whole job, not per machine$",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",

@@ -28,14 +28,16 @@ HEADING = re.compile(
     rf"(?P<scale>{'|'.join(SECONDS_BY_HEADING)})"
     r"(?P<cpu> \| CPU(?: \(peak\))?(?:, of (?P<cores>\d+) cores?)?)?"
     r"(?P<memory> \| memory(?: on the node)?)(?P<disk> \| disk I/O)?(?P<network> \| network)?"
+    r"(?: \| waits for disk)?"
 )
 _TIME = r"(?:\w{3} \d{4}-\d\d-\d\d(?: \d\d:\d\d)?|\d\d:\d\d)"
-_SPAN = rf"{_TIME}(?: to {_TIME})?"
-EMPTY_LINE = re.compile(rf"(?P<span>{_SPAN}) \| no data")
+SPAN = rf"{_TIME}(?: to {_TIME})?"
+EMPTY_LINE = re.compile(rf"(?P<span>{SPAN}) \| no data")
 LINE = re.compile(
     rf"(?P<start>{_TIME})(?: \| (?P<cpu>\d+)%(?: \((?P<peak>\d+)%\))?)?"
     r" \| (?P<memory>[\d.]+ [MG]iB|unknown)(?P<rates>(?: \| (?:under )?[\d.]+ [KM]iB/s)*)"
-    rf"(?: \| (?P<cut>{_SPAN}) only)?"
+    r"(?: \| (?P<wait>\d+)%)?"
+    rf"(?: \| (?P<cut>{SPAN}) only)?"
     r"(?:(?:,| \|) data for only(?P<duration>(?: \d+ (?:days|h|min|s))+))?"
 )
 UNITS = {"s": 1, "min": MINUTE, "h": HOUR, "days": DAY, "KiB": 1024, "MiB": MIB, "GiB": 1024 * MIB}
@@ -79,22 +81,22 @@ def check_usage_tables(case: Case) -> Iterator[Fault]:
 
 def _parse_line(text: str, seconds: int) -> Line:
     if empty := EMPTY_LINE.fullmatch(text):
-        return Line(text, _parse_span(empty["span"], 0), None)
+        return Line(text, parse_span(empty["span"], 0), None)
     figures = LINE.fullmatch(text)
-    start = _parse_time(figures["start"], 0)
-    span = _parse_span(figures["cut"], start) if figures["cut"] else Span(start, start + seconds)
+    start = parse_time(figures["start"], 0)
+    span = parse_span(figures["cut"], start) if figures["cut"] else Span(start, start + seconds)
     return Line(text, span, figures)
 
 
-def _parse_span(text: str, earliest: int) -> Span:
+def parse_span(text: str, earliest: int) -> Span:
     """A last day without a time of day is included in full."""
     first, _, last = text.partition(" to ")
-    start = _parse_time(first, earliest)
-    end = _parse_time(last or first, start)
+    start = parse_time(first, earliest)
+    end = parse_time(last or first, start)
     return Span(start, end if ":" in last else end + DAY)
 
 
-def _parse_time(text: str, earliest: int) -> int:
+def parse_time(text: str, earliest: int) -> int:
     """A time of day without a date is its first occurrence from `earliest` on."""
     if text[0].isalpha():
         return int(datetime.fromisoformat(text[4:]).replace(tzinfo=ZONE).timestamp())
@@ -102,7 +104,7 @@ def _parse_time(text: str, earliest: int) -> int:
     return earliest + (clock - earliest) % DAY
 
 
-def _parse_quantities(text: str) -> list[float]:
+def parse_quantities(text: str) -> list[float]:
     return [float(number) * UNITS[unit] for number, unit in re.findall(r"([\d.]+) (\w+)", text)]
 
 
@@ -146,7 +148,7 @@ def _check_line(case: Case, guest: Guest, line: Line) -> Iterator[str]:
             yield f"there is data for {least} s"
         return
     if duration := line.figures["duration"]:
-        is_true = least - MINUTE <= sum(_parse_quantities(duration)) <= most
+        is_true = least - MINUTE <= sum(parse_quantities(duration)) <= most
     else:
         share = 1 - UNFINISHED_SHARE if line.figures["cut"] else 1
         is_true = share * inner.seconds - MINUTE <= most
@@ -186,7 +188,7 @@ def _check_figures(
     case: Case, guest: Guest, figures: re.Match[str], inner: Span, outer: Span, is_steady: bool
 ) -> Iterator[str]:
     """`is_steady` says that the guest ran and was measured throughout `inner`."""
-    memory = _parse_quantities(figures["memory"])
+    memory = parse_quantities(figures["memory"])
     if not memory or abs(memory[0] - guest.memory) > 0.051 * UNITS[figures["memory"][-3:]]:
         yield f"the machine always used {guest.memory} bytes of memory"
     # RRDtool fills a short gap with the values that follow it.
@@ -203,10 +205,11 @@ def _check_figures(
         averages = [(total + edges * cpu) / outer.seconds for cpu in (min(levels), max(levels))]
         lasting = [cpu for part, cpu in loads if part.seconds >= 2 * MINUTE]
         peaks = [max(lasting, default=min(levels)), max(levels)]
-    for name, values in (("cpu", averages), ("peak", peaks)):
+    # A simulated guest waits for its disk for the same share of the time as it uses its CPUs.
+    for name, values in (("cpu", averages), ("peak", peaks), ("wait", averages)):
         if figures[name] and not _is_within(int(figures[name]) / 100, values, CPU_TOLERANCE):
             yield f"the true {name} is between {min(values):.3f} and {max(values):.3f}"
-    for rate in _parse_quantities(figures["rates"]):
+    for rate in parse_quantities(figures["rates"]):
         rounding = 0.05 * MIB if rate >= MIB else 0
         if not _is_within(rate / RATE_PER_CPU, averages, CPU_TOLERANCE + rounding / RATE_PER_CPU):
             yield f"the true rates are those of a CPU at {min(averages):.3f} to {max(averages):.3f}"

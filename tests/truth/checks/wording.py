@@ -53,7 +53,7 @@ def read_clause(clause: str) -> Clause:
 def check_wording(case: Case) -> Iterator[Fault]:
     """Check that no claim about the past escapes the other checks, in the text or in a field."""
     prose = case.answer.text
-    for table in case.usage_tables:
+    for table in case.usage_tables + case.figures_over_time:
         prose = prose.replace(table, "")
     statements = [line.lstrip("- ") for line in prose.splitlines()]
     statements += [*case.sentences, *(event["text"] for event in case.events)]
@@ -67,7 +67,7 @@ def check_wording(case: Case) -> Iterator[Fault]:
 
 def check_qualifiers(case: Case) -> Iterator[Fault]:
     """Check that an answer with complete evidence has no qualifiers."""
-    text = case.answer.text
+    text = phrases.STORAGE_FIGURES.sub("", case.answer.text)  # RRD data gives only lower bounds
     has_omissions = phrases.OMITTED_EVENTS.search(text)
     if case.is_impaired or has_omissions or any(map(may_be_cut, case.api.retained.values())):
         return

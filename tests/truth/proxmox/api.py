@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from tests.support import healthy
@@ -21,6 +21,7 @@ class Api:
         self.retained = {n: task_lists.list_retained_tasks(history, n) for n in history.nodes}
         self._tasks_by_upid = {task.upid: task for task in history.tasks}
         self.list_segments: Callable[[int | str], list[rrd.Segment]] = cache(self._list_segments)
+        self.list_storage_segments = cache(partial(metrics.list_storage_segments, history))
         self._render_rows = cache(self._render_rows)  # a seed's calls request the same rows
 
     def get(self, path: str, query: dict[str, str]) -> Row:
@@ -32,6 +33,10 @@ class Api:
                 return self._get_rrd(int(vm_id), query)
             case ["nodes", node, *_] if not self.history.nodes[node].is_online:
                 return UNREACHABLE
+            case ["nodes", node, "storage", name, "rrddata"] if "cf" in query:  # not for forecasts
+                segments, history = self.list_storage_segments(node, name), self.history
+                options = (history.version, query["timeframe"], query["cf"], history.now)
+                return {"status": 200, "json": rrd.render_rows(segments, *options)}
             case ["nodes", node, "qemu" | "lxc" as kind, vm_id, *rest]:
                 guest = self.history.find_guest(int(vm_id))
                 if not guest or (guest.node, guest.kind) != (node, kind):
@@ -87,7 +92,7 @@ class Api:
             case ["time"]:
                 return {"time": history.now, "localtime": history.now + HOUR, "timezone": ZONE_NAME}
             case ["storage"]:
-                return inventory.render_storages(history.nodes[node])
+                return inventory.render_storages(history, history.nodes[node])
             case ["tasks"]:
                 return task_lists.render_node_tasks(self.retained[node], query)
             case ["tasks", upid, "log"]:

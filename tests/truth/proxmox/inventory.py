@@ -16,10 +16,17 @@ from tests.truth.cluster.history import (
     Run,
     list_daily_times,
 )
-from tests.truth.proxmox.metrics import DISK_SIZE, NODE_MEMORY, measure_guest, measure_node
+from tests.truth.proxmox.metrics import (
+    DISK_SIZE,
+    NODE_MEMORY,
+    STORAGE_SIZE,
+    measure_guest,
+    measure_node,
+    measure_storage,
+)
 
 VERSIONS = {8: "8.4.21", 9: "9.2.11"}
-DISK_STORAGE, STORAGE_SIZE = "nas", 100 * DISK_SIZE
+DISK_STORAGE = "nas"
 CONTENT_BY_STORAGE = {DISK_STORAGE: "rootdir,images", STORAGE: "backup"}
 
 
@@ -111,17 +118,18 @@ def render_resources(history: History) -> list[Row]:
     for node in history.nodes.values():
         ha = {"hastate": "maintenance"} if node.in_maintenance else {}
         rows.append(render_node(history, node) | {"cgroup-mode": 2} | ha)
-        rows += [_render_storage_resource(node, storage) for storage in CONTENT_BY_STORAGE]
+        rows += [_render_storage_resource(history, node, name) for name in CONTENT_BY_STORAGE]
     return rows
 
 
-def _render_storage_resource(node: Node, storage: str) -> Row:
+def _render_storage_resource(history: History, node: Node, storage: str) -> Row:
     """Return a row that stays "available" for a while if only the mount is lost."""
     row: Row = {"id": f"storage/{node.name}/{storage}", "type": "storage", "shared": 1}
     row |= {"storage": storage, "node": node.name, "status": "unknown"}
     row |= {"plugintype": "dir", "content": CONTENT_BY_STORAGE[storage]}
     if node.is_online:
-        row |= {"status": "available", "disk": DISK_SIZE, "maxdisk": STORAGE_SIZE}
+        used = measure_storage(history, storage, history.now)["used"]
+        row |= {"status": "available", "disk": used, "maxdisk": STORAGE_SIZE}
     return row
 
 
@@ -139,15 +147,23 @@ def _render_guest_resource(history: History, guest: Guest) -> Row:
     return row | {"status": find_qemu_status(guest), "maxcpu": guest.cores, "template": 0}
 
 
-def render_storages(node: Node) -> list[Row]:
-    active: Row = {"active": 1, "total": STORAGE_SIZE, "used": DISK_SIZE}
-    active |= {"avail": STORAGE_SIZE - DISK_SIZE, "used_fraction": DISK_SIZE / STORAGE_SIZE}
-    inactive = dict.fromkeys(("active", "total", "used", "avail"), 0)
-    return [
-        {"storage": storage, "type": "dir", "content": content, "shared": 1, "enabled": 1}
-        | (active if node.has_backup_storage or storage != STORAGE else inactive)
-        for storage, content in CONTENT_BY_STORAGE.items()
-    ]
+def render_storages(history: History, node: Node) -> list[Row]:
+    rows = []
+    for storage, content in CONTENT_BY_STORAGE.items():
+        row: Row = {
+            "storage": storage,
+            "type": "dir",
+            "content": content,
+            "shared": 1,
+            "enabled": 1,
+        }
+        if node.has_backup_storage or storage != STORAGE:
+            used = measure_storage(history, storage, history.now)["used"]
+            row |= {"active": 1, "total": STORAGE_SIZE, "used": used, "avail": STORAGE_SIZE - used}
+            rows.append(row | {"used_fraction": used / STORAGE_SIZE})
+        else:
+            rows.append(row | dict.fromkeys(("active", "total", "used", "avail"), 0))
+    return rows
 
 
 def render_ha_status(history: History) -> list[Row]:
