@@ -10,20 +10,17 @@ from concurrent.futures import ALL_COMPLETED
 from enum import Enum
 from functools import cache
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 import requests
-from proxmoxer.backends.https import ProxmoxHttpSession
-from proxmoxer.core import ProxmoxResource
 from pydantic_core import from_json, to_json  # the json module takes up to three times as long
-from requests.adapters import HTTPAdapter
 
 from src.transport.workers import release_frames
 from tests.support import healthy
 from tests.support.cluster import build_environ
+from tests.support.routing import route_requests
 from tests.support.secret import SECRET
 
 RECORDINGS = Path(__file__).parents[1] / "recordings"
@@ -32,9 +29,6 @@ ROUND_TRIP_SECONDS = 0.01  # seconds
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 
 type Row = dict[str, Any]
-
-# The tests replay so many requests that small costs of each add up.
-_join_url = cache(ProxmoxResource().url_join)
 
 
 class Source(Enum):
@@ -179,7 +173,7 @@ class Replay:
         self.dead_nodes = {*re.findall(r"\bpve\d", " ".join(e for e in events if "power" in e))}
 
     def start(self, patch: pytest.MonkeyPatch) -> None:
-        """Route this process's HTTP requests to the replay, and install the virtual clock."""
+        """Route the requests of new clients to the replay, and install the virtual clock."""
         for name, value in ENVIRON.items():
             patch.setenv(name, value)
         modules = (
@@ -195,25 +189,18 @@ class Replay:
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
         for module in ("api", "failover", "gate", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
-        patch.setattr(ProxmoxHttpSession, "request", _send_through_adapter)
-        patch.setattr(ProxmoxResource, "url_join", staticmethod(_join_url))
-        patch.setattr("proxmoxer.backends.https.json", SimpleNamespace(loads=from_json))
-        patch.setattr(HTTPAdapter, "send", self.send)
-        # Nothing is encrypted here, and reading the public CAs takes longer than most calls.
-        patch.setattr("src.transport.connection.create_tls_context", lambda *_: None)
+        route_requests(patch, self.send)
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
         """Replace `HTTPAdapter.send`: advance the clock, and return the recorded response."""
         self.clock.sleep(ROUND_TRIP_SECONDS)
         connect_timeout, read_timeout = timeout
-        url = urlsplit(request.url)
-        path = url.path.removeprefix("/api2/json")
+        path, full_path = _parse_url(request.url)
         if self.zero is None and self.at is not None:
             self.zero = self.clock.monotonic() - self.at
         if request.method == "POST":
             entry, age = self._look_up_post(path, request.body), 0.0
         else:
-            full_path = normalize_path(f"{path}?{url.query}")
             entry, age = self._look_up_get(full_path)
             self.source_by_path[full_path] = entry.get("source", Source.RECORDING)
         if entry["status"] == 0:  # a connection error, which has no HTTP status
@@ -365,18 +352,6 @@ def _select_storages(entry: Row, content_pattern: str) -> Row:
     return entry | {"data": rows}
 
 
-def _send_through_adapter(
-    session: ProxmoxHttpSession, method: str, url: str, *, params: Row | None, data: Row | None
-) -> requests.Response:
-    """Pass a request directly to the session's HTTP adapter, to make the tests faster."""
-    # The proxmoxer and requests libraries take longer to prepare a request than the rest of the
-    # tool call takes. test_connection.py covers that preparation with real requests.
-    url = f"{url}?{urlencode(params)}" if params else url
-    body = {name: str(value) for name, value in (data or {}).items()}
-    request = SimpleNamespace(method=method, url=url, body=body)
-    return session.adapters["https://"].send(request, timeout=session.auth.timeout)
-
-
 def _infer_start_time(recorded: Row) -> int:
     """Return the Unix time at which a recording starts.
 
@@ -406,6 +381,14 @@ def _advance_uptime(row: Any, seconds: int, stale_nodes: set[str]) -> Any:
     if not isinstance(row, dict) or (row.get("uptime") or 0) <= 0 or row.get("node") in stale_nodes:
         return row
     return row | {"uptime": row["uptime"] + seconds}
+
+
+@cache
+def _parse_url(url: str) -> tuple[str, str]:
+    """Return the API path of a URL, without and with its normalized query."""
+    parts = urlsplit(url)
+    path = parts.path.removeprefix("/api2/json")
+    return path, normalize_path(f"{path}?{parts.query}")
 
 
 @cache
