@@ -4,6 +4,7 @@ import re
 import time
 from collections.abc import Iterator
 from email.utils import parsedate_to_datetime
+from functools import lru_cache
 from itertools import count
 from threading import Lock, Semaphore
 from typing import Any, override
@@ -158,6 +159,7 @@ def walk_exception_chain(error: Any) -> Iterator[BaseException]:
         error = error.__cause__ or next(wrapped, None)
 
 
+@lru_cache(maxsize=1024)  # each request asks several times
 def parse_node_from_path(path: str) -> str:
     """Return the node name in an API path, or "" for a cluster-wide path."""
     match = re.search(r"\bnodes/([\w-]+)", path)

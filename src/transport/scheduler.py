@@ -78,7 +78,8 @@ class Scheduler:
     ) -> T:
         if prepare:
             prepare()
-        self._wait_for_cheaper_requests(request)
+        if request.cost is not Cost.CHEAP:
+            self._wait_for_cheaper_requests(request)
         self._pause_after_slow_request(request)
         request.sent = time.monotonic()
         return send()
