@@ -34,12 +34,14 @@ def route_requests(patch: pytest.MonkeyPatch, send: Callable[..., Response]) -> 
 
 class _Api(ProxmoxAPI):
     def __call__(self, path: str) -> ProxmoxResource:
+        """Join the URL without parsing it."""
         url = f"{self._store['base_url']}/{path}"
         return _Resource(**self._store | {"base_url": url})
 
 
 class _Resource(ProxmoxResource):
     def get(self) -> Any:
+        """Send a GET without building the URL a second time."""
         return self._request("GET")
 
 
