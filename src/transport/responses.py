@@ -6,6 +6,7 @@ The Server header cannot show the sender, because a reverse proxy replaces it in
 import re
 from contextlib import suppress
 from http import HTTPStatus
+from typing import override
 
 import requests
 from requests import Response
@@ -28,6 +29,14 @@ class UnknownSenderError(requests.HTTPError):
     """An HTTP error for a POST that can be from pveproxy, but just as well from a proxy."""
 
 
+class Body(bytes):
+    """A response's body. proxmoxer formats its repr for a debug log line, even if that is off."""
+
+    @override
+    def __repr__(self) -> str:
+        return f"<{len(self)} bytes>"
+
+
 def read_body(response: Response) -> None:
     """Read the body into `response.content`, which returns the connection to the pool."""
     chunks = []
@@ -38,7 +47,7 @@ def read_body(response: Response) -> None:
             response.close()
             raise ResponseTooLargeError
         chunks.append(chunk)
-    response._content = b"".join(chunks)  # requests has no setter
+    response._content = Body(b"".join(chunks))  # requests has no setter
 
 
 def redact(response: Response, secret: str) -> None:

@@ -17,6 +17,7 @@ import pytest
 import requests
 from pydantic_core import from_json, to_json  # the json module takes up to three times as long
 
+from src.transport.responses import Body
 from src.transport.workers import release_frames
 from tests.support import healthy
 from tests.support.cluster import build_environ
@@ -37,13 +38,6 @@ class Source(Enum):
     RECORDING = "recorded, or set by the test"
     DERIVED = "derived from other responses"
     DEFAULT = "defaults from tests/support/healthy.py"
-
-
-class Body(bytes):
-    """The body of a response. proxmoxer formats its repr for a log line that is never written."""
-
-    def __repr__(self) -> str:
-        return f"<{len(self)} bytes>"
 
 
 class ReplayedResponse(requests.Response):

@@ -128,3 +128,11 @@ def test_the_log_of_a_user_with_a_number_sign_is_read(call, cluster):
     log = [{"t": reason}, {"t": "TASK ERROR: start failed: QEMU exited with code 1"}]
     cluster.rows[f"/nodes/pve1/tasks/{cluster.pve.tasklog[-1]['upid']}/log"] = log
     assert reason in call("list_infrastructure").text
+
+
+def test_proxmoxer_formats_no_body_for_its_debug_log(call, sample_cluster, caplog):
+    caplog.set_level("DEBUG", "proxmoxer.core")
+    assert "VM 100 (web)" in call("list_machines").text
+    outputs = [line.partition("output: ")[2] for line in caplog.messages if "output: " in line]
+    assert outputs
+    assert all(output.endswith(" bytes>") for output in outputs)
