@@ -95,7 +95,8 @@ def build_example_cluster(cluster: Cluster) -> None:
     volume = {"content": "backup", "size": 76 << 37, "ctime": 1, "format": "vma.zst"}
     pve.storages["nfs1"]["volumes"] = {"backup/all": volume}
     usage_history = [
-        {"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32)} for n in range(150)
+        {"time": now - n * HOUR, "used": (76 << 37) - n * (1 << 32), "total": nfs["total"]}
+        for n in range(150)
     ]
     cluster.rows["/nodes/pve1/storage/nfs1/rrddata"] = usage_history[::-1]
     add_disks_and_backups(cluster)

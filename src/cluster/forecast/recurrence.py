@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from ...text.times import DAY, HOUR, WEEK
 from ..storage.history import History
-from .series import find_lasting_peak, find_past_usages
+from .series import count_rows_until, find_lasting_peak, find_past_usages
 
 MIN_RISE_RATIO = 0.2  # of the largest rise; the guests' slow growth does not repeat a copy
 MIN_KEPT_RATIO = 0.2  # of the growth; with less of it left, a clean-up or pruning has undone it
@@ -105,9 +105,10 @@ def list_peaks(history: History, period: int, periods: int) -> list[float]:
     if not history:
         return []
     start = history[-1].time - periods * period
-    earlier = [row for row in history if row.time <= start]
+    earlier = count_rows_until(history, start)
     if not earlier:
         return []
-    rows = [row for row in history if row.time > earlier[-1].time - period]
+    first = count_rows_until(history, history[earlier - 1].time - period)
+    usages = [row.used for row in history[first:]]
     ends = (start + number * period for number in range(periods + 1))
-    return [max(row.used for row in rows if row.time <= end) for end in ends]
+    return [max(usages[: count_rows_until(history, end) - first]) for end in ends]

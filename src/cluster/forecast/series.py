@@ -1,7 +1,9 @@
 """Measurements on a storage's history, which the parts of the forecast share."""
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
+from operator import attrgetter
 from typing import NamedTuple
 
 from ...text.times import DAY
@@ -27,10 +29,14 @@ class Basis(NamedTuple):
     is_of_peaks: bool = False
 
 
+def count_rows_until(history: History, time: float) -> int:
+    return bisect_right(history, time, key=attrgetter("time"))
+
+
 def find_past_row(history: History, days_ago: float) -> Measurement:
     """Return the row at these days before the last row. It is older if the rows have a gap."""
     time = history[-1].time - days_ago * DAY
-    return next(row for row in reversed(history) if row.time <= time)
+    return history[: count_rows_until(history, time)][-1]
 
 
 def find_past_usages(history: History, days_ago: Sequence[float]) -> list[float]:

@@ -21,7 +21,6 @@ from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE
 from ...transport.values import parse_number, parse_rows
-from ..parsing import RrdRow
 
 JUMP_RATIO = 0.1  # of the size or the usage, from one row to the next
 RESIZE_FACTOR = 2  # a size that changes by more than this is unlikely to be the same disk's
@@ -64,25 +63,26 @@ class LostDisk(NamedTuple):
     time: float
 
 
-def build_history_endpoint(storage: Storage, timeframe: str = "week") -> Endpoint[list[RrdRow]]:
+def build_history_endpoint(storage: Storage, timeframe: str = "week") -> Endpoint[History]:
     return _build_endpoint(storage.nodes[0], storage.storage, timeframe)
 
 
-def _build_endpoint(node: str, name: str, timeframe: str) -> Endpoint[list[RrdRow]]:
+def _build_endpoint(node: str, name: str, timeframe: str) -> Endpoint[History]:
     return Endpoint(
         f"nodes/{node}/storage/{name}/rrddata?timeframe={timeframe}",
         "storage forecasts" if timeframe == "week" else NO_GAP,  # the forecast needs no other
         timeout=DETAIL_TIMEOUT,
         cache_ttl=Ttl.STORAGE_GROWTH,
+        parse=parse_history,
     )
 
 
-def parse_history(rows: object, default_size: int | None = None) -> History:
+def parse_history(rows: object) -> History:
     """Parse a storage's RRD rows. A row has no figures if the storage was inactive."""
     return [
         Measurement(row["time"], total, used)
         for row in parse_rows(rows)
-        if (total := parse_number(row.get("total", default_size)))
+        if (total := parse_number(row.get("total")))
         if (used := parse_number(row.get("used"))) is not None
     ]
 
@@ -94,7 +94,7 @@ def get_current_measurement(storage: Storage, now: float) -> Measurement:
 
 def fetch_history(reader: ClusterReader, storage: Storage, timeframe: str = "week") -> History:
     """Return the RRD rows that show a storage's current disk, or [] if the request fails."""
-    history = parse_history(reader.fetch(build_history_endpoint(storage, timeframe)), storage.total)
+    history = reader.fetch_list(build_history_endpoint(storage, timeframe))
     if storage.type in POOL_TYPES:
         return history
     is_on_root_disk = has_root_disk_size(reader, storage, storage.total or 0)
@@ -120,15 +120,15 @@ def fetch_history_before(
     rows = reader.fetch(build_history_endpoint(storage, timeframe))
     if isinstance(rows, ProxmoxError):
         reader.gaps.add(gap_label, rows, storage.nodes[0])
-    times = (row.time for row in parse_history(rows, storage.total) if row.time <= time)
-    end = max(times, default=0)
+        return []
+    end = max((row.time for row in rows if row.time <= time), default=0)
     history = fetch_history(reader, storage, timeframe)
     return [row for row in history if end - duration < row.time <= end]
 
 
 def fetch_lost_disk(reader: ClusterReader, storage: Storage) -> LostDisk | None:
     """Return the disk that a storage on the root disk has left within the week, if any."""
-    history = parse_history(reader.fetch(build_history_endpoint(storage)))
+    history = reader.fetch_list(build_history_endpoint(storage))
     foreign = _fetch_foreign_positions(reader, storage, history, "week", is_on_root_disk=True)
     mounts = [
         [history[position] for position in positions]
@@ -220,7 +220,7 @@ def _probe_was_on_root_disk(
         return False
     return any(
         abs(row.free - root.free) <= SAME_FIGURE_RATIO * min(row.total, root.total)
-        for root in parse_history(reader.fetch(_build_endpoint(node, DEFAULT_STORAGE, timeframe)))
+        for root in reader.fetch_list(_build_endpoint(node, DEFAULT_STORAGE, timeframe))
         if root.time == row.time
     )
 

@@ -251,7 +251,8 @@ FAILOVER_TO_REPLICA = (
 )
 VM_RESET_REPEATEDLY = [add_finished_task_with_age("qmreset", 201, n * HOUR) for n in range(1, 13)]
 STORAGE_GROWTH_ROWS = [
-    {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB} for days in range(7, -1, -1)
+    {"time": NOW - days * DAY, "used": (80 - 5 * days) * GIB, "total": 100 * GIB}
+    for days in range(7, -1, -1)
 ]
 GROWING_STORAGE = (
     set_storage_status("archive", used=80 * GIB, total=100 * GIB),

@@ -159,7 +159,7 @@ def test_a_nearly_full_storage_shows_its_usage_trend_if_there_is_no_forecast(
     monkeypatch: Patch, daily_usage: list[int], trend: str, phrase: str
 ) -> None:
     history = [
-        {"time": NOW - (len(daily_usage) - day) * DAY, "used": used << 30}
+        {"time": NOW - (len(daily_usage) - day) * DAY, "used": used << 30, "total": 100 << 30}
         for day, used in enumerate(daily_usage)
     ]
     rrd = set_response("/nodes/pve1/storage/usb/rrddata?timeframe=week", history)
@@ -189,7 +189,8 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
     monkeypatch: Patch,
 ) -> None:
     history = [
-        {"time": NOW - days * DAY, "used": (70 - 2 * days) << 30} for days in range(7, -1, -1)
+        {"time": NOW - days * DAY, "used": (70 - 2 * days) << 30, "total": 100 << 30}
+        for days in range(7, -1, -1)
     ]
     text, _ = call_list_storage(
         monkeypatch,
