@@ -190,24 +190,28 @@ def _select_rows(
 ) -> tuple[Samples, list[RrdRow]]:
     """Return the rows with data that overlap a period, and samples that have only their times."""
     rows: list[RrdRow] = [row for row in parse_rows(data) if isinstance(row.get("time"), int)]
+    times = [row["time"] for row in rows]
     starts: list[float] = []
     ends: list[float] = []
     selected = []
-    step = 0
-    for index, row in enumerate(rows):
-        time = row["time"]
-        if time <= period.start or not has_data(row):
+    step = end = 0
+    first, last = period
+    for index, time in enumerate(times):  # this loop can see a million rows in a call
+        if time <= first or not has_data(rows[index]):
             continue
         # After an upgrade to Proxmox VE 9, the old file's coarse rows precede the new file's. The
         # last old row is empty, and ends after the first new rows.
-        duration = time - rows[index - 1]["time"]
+        duration = time - times[index - 1]
         if duration <= 0:  # the first row of a file
-            duration = rows[index + 1]["time"] - time if row is not rows[-1] else MINUTE
-        start = max(time - duration, ends[-1]) if ends else time - duration
-        if created <= start < min(time, period.end):
+            duration = times[index + 1] - time if index + 1 < len(times) else MINUTE
+        start = time - duration
+        if ends and start < end:
+            start = end
+        if created <= start < time and start < last:
+            end = time
             starts.append(start)
-            ends.append(time)
-            selected.append(row)
+            ends.append(end)
+            selected.append(rows[index])
             step = max(step, duration)
     return Samples(starts, ends, {}, step, period), selected
 

@@ -4,6 +4,8 @@ A row's highest usage and its highest size can be from different minutes, as on 
 enlargement, so their ratio is only a lower bound. All rows count, even those of another disk.
 """
 
+from bisect import bisect_left
+from itertools import accumulate
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -68,9 +70,9 @@ def _find_highest(samples: Samples) -> Reading | None:
     """Return the first row with the highest whole percentage, or None if there are no rows."""
     if not samples.starts:
         return None
-    ratios = samples.values[Metric.STORAGE_RATIO]
-    percent = round_percent(max(filter(None, ratios), default=0))
-    index = next(i for i, ratio in enumerate(ratios) if round_percent(ratio or 0) == percent)
+    peaks = list(accumulate([ratio or 0 for ratio in samples.values[Metric.STORAGE_RATIO]], max))
+    percent = round_percent(peaks[-1])
+    index = bisect_left(peaks, percent, key=round_percent)
     return Reading(percent, samples.values[Metric.STORAGE_SIZE][index] or 0, samples.starts[index])
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from src.diagnostics.usage.peaks import detect_peaks, rank_peaks
-from src.diagnostics.usage.samples import Metric, parse_samples, summarize
+from src.diagnostics.usage.samples import FIELD_BY_TABLE_METRIC, Metric, parse_samples, summarize
 from src.text.period import Span
 from tests.support.cluster import GIB
 from tests.support.replay import load_recording
@@ -75,7 +75,9 @@ def test_malformed_data_has_no_statistics(data):
     [
         (
             "/nodes/pve1/rrddata",
-            {*Metric} - {Metric.DISK, Metric.MEMORY_ON_NODE, Metric.CORE_COUNT, Metric.ROOT_DISK},
+            {*Metric}
+            - {Metric.DISK, Metric.MEMORY_ON_NODE, Metric.STORAGE_SIZE, Metric.STORAGE_RATIO}
+            - FIELD_BY_TABLE_METRIC.keys(),
         ),
         (
             "/nodes/pve1/lxc/710/rrddata",
