@@ -13,7 +13,7 @@ from ...cluster.guests.unwanted_stops import (
     is_undated,
     is_unexplained_on_its_node,
 )
-from ...cluster.history.boots import fetch_boots, probe_booting
+from ...cluster.history.boots import fetch_boots, fetch_next_boot, probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
 from ...cluster.history.lifetimes import MAX_HA_DELAY, Lifetime, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import Outage, fetch_outages
@@ -23,9 +23,9 @@ from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import (
+    TYPES_LEAVING_MACHINE_RUNNING,
     TYPES_LEAVING_MACHINE_STOPPED,
     TaskHistory,
-    find_last_failed_start,
 )
 from ...models import Machine
 from ...text.times import DAY, HOUR
@@ -96,14 +96,24 @@ def _link_machine_tasks(
         if task.type in TYPES_LEAVING_MACHINE_STOPPED:
             idle_tasks = fetch_run_history(scope.history, lifetime).idle_tasks
             if task in idle_tasks or (request or task) in late_stop_tasks:
-                entry.may_be_idle = _follows_failed_start(lifetime, task)
+                entry.may_be_idle = _probe_may_have_run(scope.history, lifetime, task)
                 entry.is_idle = not entry.may_be_idle
 
 
-def _follows_failed_start(lifetime: Lifetime, stop: Task) -> bool:
-    """Whether a start failed before a stop, but may have left the machine running."""
-    earlier = takewhile(lambda task: task != stop, lifetime.tasks)
-    return bool(find_last_failed_start(t for t in earlier if not had_no_effect(t.status)))
+def _probe_may_have_run(history: TaskHistory, lifetime: Lifetime, stop: Task) -> bool:
+    """Whether a failed start or a live restore may have left a machine running until a stop."""
+    last = None
+    for task in takewhile(lambda task: task != stop, lifetime.tasks):
+        if task.type in TYPES_LEAVING_MACHINE_RUNNING and not had_no_effect(task.status):
+            last = task if task.failed else None
+        elif task.type == "qmrestore" and task.succeeded:
+            last = task
+        elif task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded and task.guest_type:
+            last = None  # a request to HA has no guest type, and stops nothing
+    if not last:
+        return False
+    boot = fetch_next_boot(history, stop.node, last.start_time)
+    return not boot or boot.time > stop.start_time
 
 
 def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:

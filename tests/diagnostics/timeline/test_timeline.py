@@ -21,7 +21,7 @@ from tests.support.events import (
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_response
 from tests.support.periods import replay_everyday, replay_state
-from tests.support.power_states import STOPPED, STORAGE_LOCK_ERROR
+from tests.support.power_states import STOPPED, STORAGE_LOCK_ERROR, set_ha_state
 from tests.support.replay import record_requests
 from tests.support.scenarios import NOW, healthy_scenario
 from tests.support.tasks import DAY, HOUR, add_backup_task
@@ -582,10 +582,11 @@ def test_a_schedule_varies_by_a_tenth_of_a_day_at_most(ask, gaps, phrase):
         ([("qmstart", "start failed: QEMU exited with code 1")], True),
         ([("qmstart", "got timeout"), ("qmstop", "OK")], True),
         ([], True),
+        ([("qmrestore", "OK")], False),
     ],
-    ids=["start", "resume", "second start", "QEMU exited", "second stop", "no start"],
+    ids=["start", "resume", "second start", "QEMU exited", "second stop", "no start", "restore"],
 )
-def test_a_stop_finds_a_vm_stopped_only_if_no_failed_start_may_have_run_it(
+def test_a_stop_finds_a_vm_stopped_only_if_no_task_may_have_left_it_running(
     fetch_timeline, starts, was_off
 ):
     earlier = [
@@ -597,3 +598,24 @@ def test_a_stop_finds_a_vm_stopped_only_if_no_failed_start_may_have_run_it(
     (line,) = fetch_timeline(STOPPED, hibernation, *earlier, stop, tool="list_machines", name="100")
     ending = ", but found it stopped." if was_off else "."
     assert line.endswith(f"{ALICE} asked to force-stop VM 100 (web){ending}")
+
+
+HIBERNATION_AND_FAILED_RESUME = (
+    add_task_at(-3 * HOUR, "qmsuspend", 100),
+    add_task_at(-2 * HOUR, "qmstart", 100, status=STORAGE_LOCK_ERROR),
+)
+
+
+def test_a_request_to_ha_does_not_show_that_a_vm_was_off_after_a_failed_start(fetch_timeline):
+    request = add_task_at(50, "hastop", 100)
+    stop = add_task_at(60, "qmstop", 100, ROOT, seconds=0, log=[STARTED_BY_HA_LINE])
+    state = (STOPPED, set_ha_state("stopped"), *HIBERNATION_AND_FAILED_RESUME, request, stop)
+    (line,) = fetch_timeline(*state, tool="list_machines", name="100")
+    assert line.endswith(f"{ALICE} asked to force-stop VM 100 (web) through HA.")
+
+
+def test_a_boot_shows_that_a_vm_was_off_after_a_failed_start(fetch_timeline):
+    stop = add_task_at(60, "qmstop", 100, seconds=0)
+    state = (STOPPED, *HIBERNATION_AND_FAILED_RESUME, set_boot_time(-HOUR), stop)
+    (line,) = fetch_timeline(*state, tool="list_machines", name="100")
+    assert line.endswith("but found it stopped.")
