@@ -11,6 +11,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 
 from ..cluster.guests.machines import parse_live_status
+from ..cluster.guests.saved_memory import HIBERNATION_LOCK, has_failed_resume
 from ..cluster.guests.starts import (
     StartEvidence,
     StartResult,
@@ -20,6 +21,7 @@ from ..cluster.guests.starts import (
 )
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
+from ..diagnostics.explanations.machines import describe_leftover_memory
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import Action, Machine, PowerResult, ProxmoxError
 from ..text.formatting import join_present
@@ -277,9 +279,11 @@ def _explain_no_op(request: PowerRequest) -> str:
     evidence = StartEvidence([task.status for task in starts], qemu_responded)
     result = judge_start(machine, evidence)
     if result is StartResult.FAILED:
-        return f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."
+        message = f"The last start of {machine.label} failed. {UNCONFIRMED_BOOT} Nothing was sent."
     if result is StartResult.UNCONFIRMED and tasks is None:
         message += " Whether it has booted is not confirmed: its tasks could not be read."
+    if machine.lock == HIBERNATION_LOCK and has_failed_resume(request.earlier_tasks):
+        message += f" {describe_leftover_memory(machine)}"
     return message
 
 

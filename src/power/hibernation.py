@@ -3,7 +3,12 @@
 This also refuses some harmless starts, as when the node has forgotten the hibernation's task.
 """
 
-from ..cluster.guests.saved_memory import HIBERNATION_LOCK, has_saved_memory, is_memory_in_use
+from ..cluster.guests.saved_memory import (
+    HIBERNATION_LOCK,
+    has_failed_resume,
+    has_saved_memory,
+    is_memory_in_use,
+)
 from ..cluster.guests.starts import had_no_effect
 from ..diagnostics.explanations.machines import describe_discarding, describe_leftover_memory
 from ..models import Machine, ProxmoxError
@@ -45,12 +50,15 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
     if vm.lock == "backup" or is_memory_in_use(vm, request.earlier_tasks, request.reader.api.now):
         return ProxmoxError(cause)  # the memory must not be discarded
     discard = describe_discarding(vm, _fetch_protection(request))
-    options = (
-        f"Ask an administrator to {discard}"
-        if vm.runs
-        else "Ask an administrator. If the VM has not run since, they can start it in Proxmox. "
-        f"Otherwise, they must {discard}"
-    )
+    if not vm.runs:
+        options = (
+            "Ask an administrator. If the VM has not run since, they can start it in Proxmox. "
+            f"Otherwise, they must {discard}"
+        )
+    elif has_failed_resume(request.earlier_tasks):
+        options = f"Ask an administrator to {discard}"
+    else:  # QEMU may be exiting after a hibernation, whose task the token may not see
+        options = f"If the VM is still running in a minute, ask an administrator to {discard}"
     advice = join_present(
         not request.has_read_tasks
         and "The VM's tasks could not be read, so try again in a minute first.",
@@ -71,13 +79,17 @@ def explain_failed_resume(request: PowerRequest) -> str:
     )
 
 
+def has_kept_memory(request: PowerRequest, after: Machine, exit_status: str) -> bool:
+    """Whether a start that has failed may have run the guest, and has left its saved memory."""
+    is_locked = after.lock == HIBERNATION_LOCK
+    return request.action == "start" and is_locked and not had_no_effect(exit_status)
+
+
 def explain_leftover_memory(request: PowerRequest, after: Machine, failure: Failure | None) -> str:
     """Warn if a failed resume has left the VM running with its saved memory, or return ""."""
-    if not (request.action == "start" and failure) or had_no_effect(failure.exit_status):
-        return ""  # the lock may belong to another task, or may have gone since it was read
-    if not (after.runs and after.lock == HIBERNATION_LOCK):
-        return ""
-    return describe_leftover_memory(after, _fetch_protection(request))
+    if failure and after.runs and has_kept_memory(request, after, failure.exit_status):
+        return describe_leftover_memory(after, _fetch_protection(request))
+    return ""
 
 
 def _fetch_protection(request: PowerRequest) -> bool | None:

@@ -25,7 +25,7 @@ from tests.support.power_states import (
     accept_action,
     load_power_recording,
 )
-from tests.support.replay import load_recording
+from tests.support.replay import load_recording, record_requests
 from tests.support.scenarios import NOW, healthy_scenario, power_scenario
 from tests.support.tasks import DAY, HOUR
 from tests.support.transcripts import run_scenario
@@ -136,13 +136,37 @@ def test_a_hibernated_vm_is_started_without_reading_a_log(act, state):
         ("shutdown", RUNNING_WITH_LOCK),
         ("stop", RUNNING_WITH_LOCK),
         ("reboot", (*RUNNING_WITH_LOCK, *UNLOCKED)),
-        ("reboot", (*HIBERNATED, RUNNING)),
         ("start", (*RUNNING_WITH_LOCK, set_machine("qemu/100", status="paused"))),
     ],
 )
 def test_a_running_vm_gets_only_the_advice_to_discard_the_memory(act, action, state):
     text, replay = act(action, *state)
     assert (text, replay.posts) == (f"{CAUSE} Ask an administrator to {DISCARD}", [])
+
+
+# Without Sys.Audit, a token sees no task of another user.
+MAY_BE_EXITING = {
+    "the hibernation is hidden": (*LOCKED_AS_HIBERNATED, RUNNING),
+    "QEMU exits slowly": (
+        *LOCKED_AS_HIBERNATED,
+        RUNNING,
+        add_task_at(NOW - START - 45, "qmsuspend", 100),
+    ),
+    "a start found QEMU exiting": (
+        *LOCKED_AS_HIBERNATED,
+        RUNNING,
+        add_task_at(NOW - START - 9, "qmsuspend", 100),
+        add_task_at(NOW - START - 5, "qmstart", 100, status="VM 100 already running"),
+    ),
+}
+
+
+@pytest.mark.parametrize("action", ["shutdown", "stop", "reboot"])
+@pytest.mark.parametrize("state", MAY_BE_EXITING)
+def test_the_memory_of_a_vm_that_may_be_exiting_is_not_discarded_at_once(act, action, state):
+    text, replay = act(action, *MAY_BE_EXITING[state])
+    advice = f"If the VM is still running in a minute, ask an administrator to {DISCARD}"
+    assert (text, replay.posts) == (f"{CAUSE} {advice}", [])
 
 
 @pytest.mark.parametrize("action", ["shutdown", "stop"])
@@ -156,6 +180,21 @@ def test_the_start_of_a_running_vm_does_nothing(ask, state):
     answer = ask(*state, tool="start_machine", vm_id=100, node="pve1")
     assert "Nothing was sent." in answer.text
     assert answer.data["changed"] is False
+
+
+def test_the_start_of_a_vm_that_runs_with_its_saved_memory_warns_of_it(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    resume = add_task_at(NOW - START - 600, "qmstart", 100, status=STORAGE_LOCK_ERROR)
+    text = ask(*HIBERNATED, resume, RUNNING, tool="start_machine", vm_id=100, node="pve1").text
+    assert text.startswith("VM 100 (web) on pve1 is already running. Nothing was sent.")
+    assert f"Ask an administrator to {DISCARD} If VM 100 is protected" in text
+    assert not [url for url in urls if url.endswith("/pending")]
+
+
+@pytest.mark.parametrize("state", MAY_BE_EXITING)
+def test_the_start_of_a_vm_that_may_be_exiting_does_not_warn(ask, state):
+    text = ask(*MAY_BE_EXITING[state], tool="start_machine", vm_id=100, node="pve1").text
+    assert text == "VM 100 (web) on pve1 is already running. Nothing was sent."
 
 
 @pytest.mark.parametrize(("action", "state"), [("start", HIBERNATED), ("stop", RUNNING_WITH_LOCK)])
@@ -268,7 +307,10 @@ def test_a_hibernation_that_ends_during_the_checks_keeps_its_memory(act):
     assert "vmstate" not in text
 
 
-@pytest.mark.parametrize(("status", "may_repeat"), [("got timeout", False), (QEMU_EXITED, True)])
+@pytest.mark.parametrize(
+    ("status", "may_repeat"),
+    [("got timeout", False), (STORAGE_LOCK_ERROR, False), (QEMU_EXITED, True)],
+)
 def test_a_failed_resume_is_to_be_repeated_only_if_qemu_has_exited(act, status, may_repeat):
     text, _ = act("start", *HIBERNATED, SAVED_MEMORY, exit_status=status)
     assert ("Start the machine again" in text, DISCARD in text) == (may_repeat, not may_repeat)
@@ -313,6 +355,7 @@ def test_a_resume_that_leaves_its_memory_behind_says_how_to_discard_it(monkeypat
     assert "still has the lock and the saved memory of a hibernation" in text
     assert f"Ask an administrator to {DISCARD.replace('100', '108')}" in text
     assert "protected" not in text
+    assert "try again" not in text
 
 
 @pytest.mark.parametrize(

@@ -173,3 +173,30 @@ def test_a_vm_in_prelaunch_may_not_boot_when_resumed(ask):
     text = ask(set_machine("qemu/100", status="prelaunch")).text
     assert "It boots when resumed, unless the saved memory of a hibernation has failed" in text
     assert "needs a forced stop and a start" in text
+
+
+# The node's own list does not arrive, and /cluster/resources is from before the VM went off.
+OLD_STATUS = (*RUNS_WITH_LOCK, set_response("/nodes/pve1/qemu", None, 596))
+
+
+@pytest.mark.parametrize("kind", LISTS)
+@pytest.mark.parametrize(("uptime", "is_warned"), [(55, False), (65, True)])
+def test_a_process_counts_only_if_it_has_outlived_its_failed_start(ask, kind, uptime, is_warned):
+    resume = add_task_at(NOW - START - 70, "qmstart", 100, seconds=60, status="got timeout")
+    text = ask(*OLD_STATUS, resume, set_resource("qemu/100", uptime=uptime), **LISTS[kind]).text
+    assert ("vmstate" in text) == is_warned
+
+
+def test_an_old_status_needs_the_older_tasks_which_may_have_a_hibernation(ask):
+    text = ask(*OLD_STATUS, tool="list_machines").text
+    assert "last known" in text
+    assert "vmstate" not in text
+
+
+def test_the_warning_ends_at_once_when_the_memory_is_discarded(monkeypatch):
+    cluster = ChangingCluster(healthy_recording(*UNDELETED))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert "vmstate" in str(client.get_overview().attention)
+    cluster.change_to(healthy_recording(*NOT_LEFT_OVER["the memory was discarded"]))
+    assert "vmstate" not in str(client.get_overview().attention)

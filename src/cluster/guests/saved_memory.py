@@ -13,8 +13,9 @@ from operator import attrgetter
 
 from ...models import Machine
 from ...transport.values import Row
-from ..history.lifetimes import LIFECYCLE_TYPES
+from ..history.lifetimes import LIFECYCLE_TYPES, get_lifetime
 from ..tasks.task import Task
+from ..tasks.task_lists import TaskHistory
 from .starts import MAX_UPTIME_LAG, had_no_effect
 
 HIBERNATION_LOCK = "suspended"
@@ -42,16 +43,29 @@ def is_memory_in_use(vm: Machine, tasks: list[Task], now: float) -> bool:
     return bool(vm.runs and hibernation and now - hibernation.end_time < QEMU_EXIT_SECONDS)
 
 
-def runs_with_leftover_memory(vm: Machine, tasks: Iterable[Task]) -> bool:
+def has_failed_resume(tasks: Iterable[Task]) -> bool:
+    """Whether the last task that may have loaded or saved a VM's memory has failed."""
+    last = _find_last_attempt(tasks)
+    return bool(last and last.failed)
+
+
+def runs_with_leftover_memory(history: TaskHistory, vm: Machine) -> bool:
     """Whether a VM runs with the lock of a hibernation, after a failed or forgotten resume.
 
-    The `tasks` must include every running one.
+    The status can be minutes old, and the memory of a VM that has gone off since may be current.
     """
-    if not vm.runs or vm.lock != HIBERNATION_LOCK or vm.task:
+    if not vm.runs or vm.lock != HIBERNATION_LOCK or vm.task or history.is_empty:
         return False
-    if last := _find_deciding_task(task for task in tasks if not task.found_machine_running):
-        return last.failed
-    return (vm.uptime or 0) > MAX_UPTIME_LAG  # a resume may have begun since the tasks were read
+    uptime = vm.uptime or 0
+    if last := _find_last_attempt(get_lifetime(history, vm).tasks):
+        return last.failed and uptime > last.end_time - last.start_time  # QEMU outlived the task
+    may_miss_hibernation = not vm.live and vm.node not in history.indexes
+    may_miss_resume = uptime <= MAX_UPTIME_LAG
+    return not (may_miss_hibernation or may_miss_resume)
+
+
+def _find_last_attempt(tasks: Iterable[Task]) -> Task | None:
+    return _find_deciding_task(task for task in tasks if not task.found_machine_running)
 
 
 def _find_final_hibernation(tasks: Iterable[Task]) -> Task | None:

@@ -14,7 +14,7 @@ from ...models import Machine
 from ..parsing import GuestStatus
 from ..tasks.task import ALREADY_RUNNING, Task, is_success
 
-LOCK_ERROR = re.compile("is locked|can't lock")  # such a task did nothing
+LOCK_ERROR = re.compile("is locked|can't lock")  # on the machine, or on a storage
 ERRORS_WITHOUT_EFFECT = (
     "start failed: QEMU exited with code",
     "VM is locked",

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ....cluster.guests.machines import CREATION_LOCKS
 from ....cluster.guests.saved_memory import runs_with_leftover_memory
-from ....cluster.history.lifetimes import get_lifetime
 from ....cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ....cluster.tasks.task_lists import CLUSTER_TASKS
 from ....models import BROKEN, FULL, FileSystem, Machine
@@ -137,10 +136,8 @@ def check_stale_locks(context: RuleContext) -> Iterator[Finding]:
 def check_leftover_memory(context: RuleContext) -> Iterator[Finding]:
     """Report the running VMs whose resume has left their saved memory behind."""
     history = context.fetch_history()
-    if history.is_empty:  # a resume may be running
-        return
     for vm in context.fetch_machines():
-        if vm.lock and runs_with_leftover_memory(vm, get_lifetime(history, vm).tasks):
+        if runs_with_leftover_memory(history, vm):
             yield Finding(Severity.WARNING, describe_leftover_memory(vm))
 
 
