@@ -275,6 +275,9 @@ MIGRATED_COPY = (
     set_resource("qemu/901", vmid=901, type="qemu", node="pve1", status="stopped", lock="migrate"),
     add_finished_task_with_age("qmigrate", 901, HOUR),
 )
+LEFTOVER_MEMORY = set_resource(
+    "qemu/902", vmid=902, type="qemu", node="pve1", status="running", uptime=DAY, lock="suspended"
+)
 GUEST_PROBLEMS = [
     build_problem("INFO", [112], ["99%"], set_resource("qemu/112", cpu=0.99)),
     build_problem("INFO", [300], ["85%"], set_resource("qemu/300", disk=85, maxdisk=100)),
@@ -286,6 +289,7 @@ GUEST_PROBLEMS = [
     build_problem("WARNING", [900], ["900.conf"], set_resource("qemu/900", **VM_ON_REMOVED_NODE)),
     build_problem("NOTICE", [201], ["pct unlock 201"], set_resource("qemu/201", lock="rollback")),
     build_problem("NOTICE", [901], ["another cluster"], *MIGRATED_COPY, subject="tasks"),
+    build_problem("WARNING", [902], ["--delete vmstate"], LEFTOVER_MEMORY, subject="tasks"),
     build_problem("WARNING", [102], [], *VM_STOPPED_WITHOUT_TASK, subject="stop|configurations"),
     build_problem("WARNING", [300], ["restarted"], *VM_RESTARTED_BY_HA),
     build_problem("WARNING", [300], ["lack a disk"], subject="configurations|HA rules"),
