@@ -1,10 +1,12 @@
 """What the backup logs that a call has read say about each machine, and what they may lack."""
 
+import math
 from collections import defaultdict
 from collections.abc import Collection, Container
 
 from ...models import Machine
 from ..history.lifetimes import get_lifetime
+from ..history.runs import list_backup_jobs
 from ..tasks.backup_targets import Target
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
@@ -104,13 +106,21 @@ class BackupRecord:
             nodes.update(
                 node
                 for node in self.reader.nodes
-                if may_be_anywhere or history.find_start_of_record([node]) > since
+                if may_be_anywhere
+                or history.find_start_of_record([node]) > since
+                or (machine.managed and _has_unread_job(history, node, since))
             )
         return nodes
 
     def _probe_in_any_job(self, machine: Machine) -> bool:
         jobs = self.reader.fetch_list(BACKUP_JOBS)
         return any(job_includes_machine(job, machine) for job in jobs)
+
+
+def _has_unread_job(history: TaskHistory, node: str, since: float) -> bool:
+    """The cluster still lists the last tasks of an unread node, but their logs are not searched."""
+    jobs = [] if node in history.indexes else list_backup_jobs(history, node)
+    return any(job.overlaps(since, math.inf) for job in jobs)
 
 
 def fetch_backup_record(

@@ -38,6 +38,7 @@ HA_REQUEST_BY_TYPE = (
 MAX_HA_DELAY = 10 * MINUTE  # HA usually reacts within 20 s, but runs only four actions at a time
 # A migration starts the machine on its target node, and cleans up there if it fails.
 MIGRATION_STEP_TYPES = ("qmstart", "vzstart", "qmresume", "qmstop", "imgdel")
+LATE_MIGRATION_FAILURE = "migration problems"  # a migration with this status may have worked
 
 
 @dataclass(frozen=True, eq=False)
@@ -222,13 +223,34 @@ def format_user(task: Task, machine: Machine) -> str:
     return HA_OR_ROOT if may_be_by_ha(task, machine) else task.user
 
 
+def has_failed_to_move(lifetime: Lifetime, migration: Task) -> bool:
+    """Whether a migration failed, and not only in its clean-up after the machine had moved."""
+    if migration.status != LATE_MIGRATION_FAILURE:
+        return migration.failed
+    # If a live migration fails, the VM's copy on the target node is stopped again.
+    was_undone = "qmstop" in _find_steps_by_type(lifetime, migration)
+    return was_undone or not find_start_on_target(lifetime, migration)
+
+
+def find_start_on_target(lifetime: Lifetime, migration: Task) -> Task | None:
+    steps = _find_steps_by_type(lifetime, migration)
+    return steps.get("qmstart") or steps.get("vzstart")
+
+
+def _find_steps_by_type(lifetime: Lifetime, migration: Task) -> dict[str, Task]:
+    return {
+        step.type: step for step, owner in lifetime.migration_by_step.items() if owner == migration
+    }
+
+
 def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
     """Return the node that a machine was on at `time` if it existed, or None if that is unknown.
 
     A machine leaves a node with a migration task there. It was therefore on the node of its next
     task, or else on its present node, unless HA has moved it or a task may be missing.
     """
-    before, after = _find_tasks_around(get_lifetime(history, machine), time)
+    lifetime = get_lifetime(history, machine)
+    before, after = _find_tasks_around(lifetime, time)
     previous_node = before.node if before else None
     next_node = after.node if after else machine.node
     has_left = before and before.type in MIGRATION_TYPES and 0 < before.end_time <= time
@@ -238,15 +260,30 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     may_move_unseen = machine.managed and (may_lack_stop or (before and before.type in STOP_TYPES))
     if may_move_unseen and (previous_node != next_node or time < history.complete_since):
         return None
+    # HA recovers a machine on another node with only a start task.
+    may_be_recovery = after and after.type in START_TYPES and may_be_by_ha(after, machine)
     if previous_node == next_node and not has_left:
-        return next_node
+        may_have_returned = may_be_recovery and history.reader.nodes.keys() - history.indexes.keys()
+        return None if may_have_returned else next_node
     # A running machine that had arrived since would have a start task on its node.
     witnesses = [machine.node] if machine.runs and not after else history.reader.nodes
     if history.find_start_of_record(witnesses) > time:
         return None
-    # HA recovers a machine on another node with only a start task.
-    may_be_recovery = after and after.type in START_TYPES and may_be_by_ha(after, machine)
-    return previous_node if may_be_recovery and not has_left else next_node
+    if may_be_recovery and before and has_left:
+        return _find_node_after_migration(history, lifetime, before, next_node)
+    return previous_node if may_be_recovery else next_node
+
+
+def _find_node_after_migration(
+    history: TaskHistory, lifetime: Lifetime, migration: Task, next_node: str
+) -> str | None:
+    """A stopped machine has no task on the target, so the node of its next task stands for that."""
+    if has_failed_to_move(lifetime, migration):
+        return migration.node
+    if start := find_start_on_target(lifetime, migration):
+        return start.node
+    was_stopped = history.complete_since <= migration.start_time  # or else its start may be missing
+    return next_node if was_stopped and next_node != migration.node else None
 
 
 def _find_tasks_around(lifetime: Lifetime, time: float) -> tuple[Task | None, Task | None]:

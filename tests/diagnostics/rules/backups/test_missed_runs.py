@@ -415,6 +415,60 @@ def test_a_recovered_guest_does_not_inherit_its_new_nodes_failed_run(
     assert (STORAGE_DOWN_ERROR in answer.text) is ("name" not in call)
 
 
+def migrate(target="pve2", status="OK"):
+    """Migrate VM 100 from pve1 before the job is due. Without a target, it has no task there."""
+    at = LAST_NIGHT - 5 * HOUR - START
+    start = [add_task_at(at + 2, "qmstart", 100, ROOT, node=target)] if target else []
+    return add_task_at(at, "qmigrate", 100, seconds=30, status=status), *start
+
+
+RECOVERY_ON_PVE1 = RECOVERED_FROM_PVE2[2:]
+FAILED_ON_PVE2 = add_failed_backup(LAST_NIGHT, "received interrupt", node="pve2")
+
+
+@pytest.mark.parametrize(
+    ("migration", "runs", "text"),
+    [
+        (migrate(), [FAILED_ON_PVE1], "that run was missed"),
+        (migrate(), [FAILED_ON_PVE1, FAILED_ON_PVE2], "received interrupt"),
+        (migrate(status="migration aborted"), [FAILED_ON_PVE1, FAILED_ON_PVE2], STORAGE_DOWN_ERROR),
+    ],
+    ids=["missed there", "failed there", "the migration failed"],
+)
+def test_a_guest_was_on_its_migrations_target_until_ha_recovered_it(
+    ask_in_the_morning, migration, runs, text
+):
+    answer = ask_in_the_morning(*PREVIOUS_BACKUPS, *migration, *runs, *RECOVERY_ON_PVE1, name="100")
+    (warning,) = (line for line in list_warnings(answer) if "backup" in line)
+    assert text in warning
+
+
+@pytest.mark.parametrize("call", [{"tool": "list_infrastructure"}, {"name": "100"}], ids=str)
+@pytest.mark.parametrize("backups", [(), PREVIOUS_BACKUPS], ids=["no backup", "an older backup"])
+@pytest.mark.parametrize(
+    "departure",
+    [migrate(), migrate(target=None), [add_task_at(LAST_NIGHT - 9 * DAY - START, "qmstart", 100)]],
+    ids=["migrated", "its arrival is forgotten", "an earlier recovery is forgotten"],
+)
+def test_a_guest_that_ha_has_brought_back_does_not_inherit_a_failed_run(
+    ask_in_the_morning, departure, backups, call
+):
+    offline = set_row("/nodes", "node", "pve2", status="offline")
+    state = *backups, *departure, *RECOVERED_FROM_PVE2[1:], FAILED_ON_PVE1, offline
+    answer = ask_in_the_morning(*state, **call)
+    assert not re.search(r"Backup of [^:]*VM 100|VM 100 \(db\) has .* backup", answer.text)
+    assert (STORAGE_DOWN_ERROR in answer.text) is ("name" not in call)
+
+
+def test_a_guest_that_was_migrated_while_off_gets_the_error_of_its_new_node(ask_in_the_morning):
+    migration = add_task_at(LAST_NIGHT - 5 * HOUR - START, "qmigrate", 100, node="pve2")
+    state = *PREVIOUS_BACKUPS, migration, FAILED_ON_PVE1, FAILED_ON_PVE2, *RECOVERY_ON_PVE1
+    warnings = list_warnings(ask_in_the_morning(*state, name="100"))
+    (warning,) = (line for line in warnings if "backup" in line)
+    assert warning.startswith('WARNING: Backup of VM 100 (db) to storage "nas" failed')
+    assert STORAGE_DOWN_ERROR in warning
+
+
 def test_a_stopped_guest_of_ha_gets_the_error_of_its_first_backup(ask_in_the_morning):
     answer = ask_in_the_morning(
         add_task_at(LAST_NIGHT - 3 * HOUR - START, "qmshutdown", 100, node="pve2"),
