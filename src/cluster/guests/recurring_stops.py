@@ -48,7 +48,7 @@ def fetch_recurring_stops(history: TaskHistory, machines: list[Machine]) -> dict
     candidates = _fetch_candidates(history, restarted, since)
     stopped = [machine for machine in candidates if machine.status == "stopped"]
     stops = fetch_earlier_stops(history, candidates, TIMEFRAMES, since, reader.now, ha_starts=())
-    stops += fetch_last_stops(history, stopped, TIMEFRAMES)
+    stops += (stop.outdated or stop for stop in fetch_last_stops(history, stopped, TIMEFRAMES))
     counted = sorted((stop for stop in stops if _is_counted(stop, since)), key=_estimate_time)
     return {
         vm_id: StopSeries(series, _has_later_stop_with_node(series[0], stops))

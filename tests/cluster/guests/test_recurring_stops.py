@@ -40,6 +40,19 @@ def test_a_machine_that_is_off_now_gets_one_finding(ask):
     assert "5 times between Mon" in problem
 
 
+@pytest.mark.parametrize(
+    "error", ["unable to get PID for CT 201 (not running?)", "startup for container '201' failed"]
+)
+def test_the_last_crash_counts_whatever_the_error_of_a_later_start(ask, error):
+    answer = ask(
+        set_response("/nodes/pve1/lxc/201/config", {"onboot": 1}),
+        *(add_task_at(-hours * HOUR, "vzstart", 201) for hours in (48, 36, 30)),
+        add_rrd_gap("pve1/lxc/201", -14 * HOUR, 2 * HOUR, {"maxcpu": 1}),
+        add_task_at(-9 * HOUR, "vzstart", 201, status=error),
+    )
+    assert "or a crash) 3 times" in " ".join(answer.data["attention"])
+
+
 def shut_down_daily(**options):
     return [add_task_at(at - 300, "qmshutdown", 100, **options) for at in DAILY]
 
