@@ -38,6 +38,7 @@ class StaleReplica(NamedTuple):
         node: The node that runs the job.
         last_sync: When the replica's data was current. 0 if the node has no sync on record, and
             None if its status is unavailable.
+        status_time: When `job` was read. A status that stands in can be days old.
         is_used_by_ha: Whether HA could start the machine from this replica.
     """
 
@@ -46,6 +47,7 @@ class StaleReplica(NamedTuple):
     job: ReplicationJob
     state: JobState
     last_sync: int | None
+    status_time: float
     is_used_by_ha: bool = False
 
 
@@ -61,7 +63,9 @@ def fetch_stale_replicas(
         status_time = reader.get_response_time(REPLICATION_STATUS, node)
         if machine and (is_failing(job) or is_overdue(job, status_time)):
             state = JobState.FAILING if is_failing(job) else JobState.OVERDUE
-            replicas.append(StaleReplica(machine, node, job, state, parse_last_sync(job)))
+            replicas.append(
+                StaleReplica(machine, node, job, state, parse_last_sync(job), status_time)
+            )
 
     last_syncs = {job.get("id"): parse_last_sync(job) for _, job in statuses}
     replicated_ids = set(map(parse_vm_id, fetch_enabled_jobs(reader)))
@@ -69,7 +73,9 @@ def fetch_stale_replicas(
         machine = machines_by_id[parse_vm_id(job)]
         if _probe_started_by_ha(reader, machine) and not job.get("remove_job"):
             last_sync = last_syncs.get(job.get("id"))
-            replicas.append(StaleReplica(machine, machine.node, job, JobState.DISABLED, last_sync))
+            replicas.append(
+                StaleReplica(machine, machine.node, job, JobState.DISABLED, last_sync, reader.now)
+            )
     return [
         replica._replace(is_used_by_ha=_probe_used_by_ha(reader, replica, all_machines))
         for replica in replicas

@@ -10,7 +10,7 @@ from ....cluster.backups.replication import (
     parse_last_sync,
     parse_vm_id,
 )
-from ....cluster.guests.replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob
+from ....cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
 from ....cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
 from ....cluster.tasks.failure_reasons import fetch_failure_reasons, normalize_error
 from ....text.formatting import (
@@ -24,6 +24,7 @@ from ....text.formatting import (
 from ....text.names import format_names_or_ids
 from ....text.sanitize import quote, sanitize
 from ....text.times import DAY, HOUR
+from ....transport.cache import Ttl
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_int
 from ...explanations.replication import explain_last_sync
@@ -51,7 +52,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
 
     def get_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
         error = normalize_error(errors.get(_build_path(replica), ""), replica.machine.vm_id)
-        return _choose_severity(reader, replica), replica.state, error
+        return _choose_severity(replica), replica.state, error
 
     for (severity, state, _), group in group_by(replicas, get_group_key).items():
         text = join_present(
@@ -70,8 +71,8 @@ def _build_path(replica: StaleReplica) -> str:
     return f"nodes/{replica.node}/replication/{replica.job.get('id')}"
 
 
-def _choose_severity(reader: ClusterReader, replica: StaleReplica) -> Severity:
-    status_time = reader.get_response_time(REPLICATION_STATUS, replica.node)
+def _choose_severity(replica: StaleReplica) -> Severity:
+    status_time = replica.status_time
     if has_retries_left(replica.job, status_time):  # a nightly job's data is a day old at each sync
         return Severity.WARNING
     is_old = replica.last_sync and replica.last_sync < status_time - DAY
@@ -132,7 +133,9 @@ def _format_target(replica: StaleReplica) -> str:
 def _format_data(replica: StaleReplica, now: float) -> str:
     if not replica.last_sync:
         return "the data of its last sync"
-    return f"data that is {format_duration(max(0, int(now) - replica.last_sync))} old"
+    age = format_duration(max(0, int(now) - replica.last_sync))
+    may_have_synced = replica.status_time < now - Ttl.REPLICATION_STATUS
+    return f"data that is up to {age} old" if may_have_synced else f"data that is {age} old"
 
 
 def _report_if_healthy(context: RuleContext, statuses: list[ReplicationJob]) -> Iterator[Finding]:

@@ -346,3 +346,8 @@ def test_a_failing_job_in_an_old_status_keeps_its_level(monkeypatch, age, level)
     findings = list_findings_days_into_an_outage(monkeypatch, job, {}, put_under_ha)
     (finding,) = (line for line in findings if "is failing" in line)
     assert finding.startswith(f"{level}: ")
+
+
+def test_an_old_status_gives_only_the_greatest_age_of_a_replica(monkeypatch):
+    (finding,) = list_findings_days_into_an_outage(monkeypatch, FAILING, {}, put_under_ha)
+    assert f"{FAILOVER} data that is up to 3 days old." in finding
