@@ -9,6 +9,8 @@ Known limits:
   guests, the nodes, and other devices.
 - A DHCP lease, or an address set inside a guest, counts only if running guests on one node report
   it. One of them must have it configured, or as the only IPv4 address of its only network device.
+  A guest's interface is matched to a device by its MAC address, which a bridge or a bond inside
+  the guest may lack.
 - A running machine is compared only with the listed ones. In a list of more than three, only IP
   addresses count, and only if guests on one node also report them.
 - The stopped machines are also compared with up to 30 other running guests, beginning with those of
@@ -22,7 +24,7 @@ from functools import partial
 from itertools import chain, combinations, starmap, takewhile
 from typing import NamedTuple
 
-from ..cluster.guests.agent import fetch_addresses
+from ..cluster.guests.agent import build_addresses_endpoint
 from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ..cluster.guests.config_search import (
     GuestConfigs,
@@ -30,6 +32,7 @@ from ..cluster.guests.config_search import (
     record_unchecked_guests,
 )
 from ..cluster.guests.machines import fetch_machines
+from ..cluster.guests.networks import parse_mac
 from ..cluster.nodes.reboot_impact import is_locked_at_boot
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
@@ -56,7 +59,7 @@ class StartConflict(NamedTuple):
 
 
 class ReportedAddress(NamedTuple):
-    """An IP address that a running guest reports, and a network that it may be on."""
+    """An IP address that a running guest reports, and the network that it is on."""
 
     machine: Machine
     config: GuestConfig
@@ -117,12 +120,13 @@ def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> It
     reports = _fetch_reported_addresses(selection.reader, running)
     groups = group_by(reports, lambda report: (report.machine.node, report.network, report.address))
     for (node, network, address), group in groups.items():
-        pairs = combinations((report.config for report in group), 2)
+        guests = {report.machine.vm_id: report for report in group}.values()
+        pairs = combinations((report.config for report in guests), 2)
         if selection.has_few_machines and all(starmap(_describe_shared_addresses, pairs)):
             continue  # `_check_running_machines` warns of these guests
-        if len(group) > 1 and any(report.is_own for report in group):
+        if len(guests) > 1 and any(report.is_own for report in group):
             text = (
-                f"{join_machine_names(report.machine for report in group)} are running on {node} "
+                f"{join_machine_names(report.machine for report in guests)} are running on {node} "
                 f"and connected to {network}, and each reports IP address {address}. This can be "
                 "an address conflict. Check their network settings, also inside the guests."
             )
@@ -132,22 +136,24 @@ def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> It
 def _fetch_reported_addresses(
     reader: ClusterReader, running: GuestConfigs
 ) -> Iterator[ReportedAddress]:
-    """Yield each address once for every network that it may be on."""
-    # These guests have responded to the details' requests, but a row may omit some addresses.
-    responses = fetch_addresses(reader, [machine for machine, _ in running if machine.addresses])
+    """Yield the addresses of each connected device. A tunnel or an inner bridge is on none."""
     for machine, config in running:
-        addresses = responses.get(machine.vm_id)
-        if not isinstance(addresses, tuple):
+        if not machine.addresses:  # only the details ask a guest, and a row may omit some addresses
             continue
-        # Older nodes list only the last address of a container's interface.
-        unlisted = config.ip_addresses if machine.type == "lxc" else ()
-        ipv4 = {address for address in (*addresses, *unlisted) if ":" not in address}
-        for address in addresses:
-            configured = [i for i in config.interfaces if address in i.ip_addresses]
-            networks = {i.network for i in configured or config.interfaces if i.is_connected}
-            is_own = bool(configured) or (len(config.interfaces) == 1 and ipv4 == {address})
-            for network in sorted(networks):
-                yield ReportedAddress(machine, config, network, address, is_own)
+        macs_by_address = reader.fetch_dict(build_addresses_endpoint(machine))
+        for device in filter(lambda interface: interface.is_connected, config.interfaces):
+            addresses = [
+                address
+                for address, macs in macs_by_address.items()
+                if parse_mac(device.mac_address) in macs or address in device.ip_addresses
+            ]
+            # Older nodes list only the last address of a container's interface.
+            unlisted = device.ip_addresses if machine.type == "lxc" else ()
+            ipv4 = {address for address in (*addresses, *unlisted) if ":" not in address}
+            for address in addresses:
+                is_only = len(config.interfaces) == 1 and ipv4 == {address}
+                is_own = is_only or address in device.ip_addresses
+                yield ReportedAddress(machine, config, device.network, address, is_own)
 
 
 def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:

@@ -9,9 +9,7 @@ from tests.support.faults import fill_node_memory
 from tests.support.mcp_client import Patch
 from tests.support.overrides import (
     Override,
-    build_interface,
     ensure_response,
-    set_guest_agent_data,
     set_resource,
     set_response,
     set_row,
@@ -309,7 +307,6 @@ SCENARIOS = {
             "pve1",
             use_recorded_config("qemu/100", "700"),
             use_recorded_config("qemu/112", "705"),
-            set_guest_agent_data(112, [build_interface("eth0", "192.0.2.2")]),
             use_recorded_config("lxc/200", "714"),
             use_recorded_config("qemu/103", "706"),
             use_recorded_config("qemu/101", "700", is_running=False),

@@ -302,7 +302,7 @@ def test_a_slow_storage_list_does_not_hide_a_conflict(look_up):
 
 
 def report(vm_id, *addresses, node="pve1"):
-    interfaces = [build_interface("eth0", *addresses)]
+    interfaces = [build_interface("eth0", *addresses) | {"hwaddr": MAC.lower()}]
     return set_response(f"/nodes/{node}/lxc/{vm_id}/interfaces", interfaces)
 
 
@@ -344,9 +344,32 @@ def test_the_warning_names_the_vlan(ask):
     assert list_conflicts(answer) == [DUPLICATE.format(PAIR, "vmbr0 VLAN 20")]
 
 
-def set_reporting_vm(vm_id, *addresses, interface="ens18", **options):
-    vm = set_vm(vm_id, f"web{vm_id}", "running", mac=f"BC:24:11:00:01:{vm_id:02X}", **options)
-    return *vm, set_guest_agent_data(vm_id, [build_interface(interface, *addresses)])
+def build_mac(vm_id, device=0):
+    return f"BC:24:11:00:{device + 1:02X}:{vm_id:02X}"
+
+
+def build_device(vm_id, name, *addresses, device=0):
+    """Return a guest's interface that has the MAC address of one of its network devices."""
+    return build_interface(name, *addresses) | {
+        "hardware-address": build_mac(vm_id, device).lower()
+    }
+
+
+def set_reporting_vm(vm_id, *addresses, others=(), **options):
+    vm = set_vm(vm_id, f"web{vm_id}", "running", mac=build_mac(vm_id), **options)
+    return *vm, set_guest_agent_data(vm_id, [build_device(vm_id, "ens18", *addresses), *others])
+
+
+def set_vm_with_second_device(network, **options):
+    """Let VM 102 have 10.0.0.53 on net1, and another address on vmbr0."""
+    second = build_device(102, "ens19", "10.0.0.53", device=1)
+    net1 = f"virtio={build_mac(102, 1)},{network}"
+    return set_reporting_vm(102, "10.0.0.52", others=[second], net1=net1, **options)
+
+
+def set_vms_with_inner_address(interface, address="172.16.0.2"):
+    others = [build_interface(interface, address)]
+    return *set_reporting_vm(100, others=others), *set_reporting_vm(102, others=others)
 
 
 @pytest.mark.parametrize("arguments", [{"details": True}, {"name": "web1"}], ids=str)
@@ -356,8 +379,9 @@ def set_reporting_vm(vm_id, *addresses, interface="ens18", **options):
         set_reporting_vm(102, "10.0.0.53", "fd00::2"),
         set_reporting_vm(102, "10.0.0.52", "10.0.0.53"),
         set_reporting_vm(102, "10.0.0.53", "10.0.1.1", net1="bridge=vmbr1"),
+        set_vm_with_second_device("bridge=vmbr0"),
     ],
-    ids=["its only address", "a further address", "two devices"],
+    ids=["its only address", "a further address", "two devices", "its second device"],
 )
 @pytest.mark.parametrize("cloud_init", [{}, {"ipconfig0": "ip=10.0.0.9/24"}], ids=str)
 def test_a_vms_only_address_conflicts_although_it_is_set_inside(ask, cloud_init, second, arguments):
@@ -374,8 +398,24 @@ def test_a_lease_conflicts_with_the_same_address_of_another_container(ask, origi
 
 @pytest.mark.parametrize("interface", ["clat", "CloudflareWARP", "wgcf", "pterodactyl0"])
 def test_the_address_of_an_internal_interface_is_neither_shown_nor_a_conflict(ask, interface):
-    first, second = (set_reporting_vm(i, "172.16.0.2", interface=interface) for i in (100, 102))
-    assert "172.16.0.2" not in ask(*first, *second, tool="list_machines", name="web1").text
+    state = set_vms_with_inner_address(interface)
+    assert "172.16.0.2" not in ask(*state, tool="list_machines", name="web1").text
+
+
+def test_a_guest_is_found_by_its_unique_warp_address(ask):
+    tunnel = build_interface("CloudflareWARP", "100.96.0.5")
+    state = set_reporting_vm(100, "10.0.0.53", others=[tunnel])
+    (machine,) = ask(*state, tool="list_machines", name="100.96.0.5").data["machines"]
+    assert machine["addresses"] == ["10.0.0.53", "100.96.0.5"]
+
+
+def test_a_tunnels_address_does_not_hide_a_conflict(ask):
+    first, second = (
+        set_reporting_vm(i, "10.0.0.53", others=[build_interface("tailscale0", f"100.64.0.{i}")])
+        for i in (100, 102)
+    )
+    answer = ask(*first, *second, tool="list_machines", name="web1")
+    assert list_conflicts(answer) == [DUPLICATE.format("VM 100 (web100), VM 102 (web102)", "vmbr0")]
 
 
 ORIGINAL = *set_original(STATIC), report(200, "10.0.0.53")
@@ -400,7 +440,29 @@ NO_DUPLICATE = {
     ),
     "a disconnected VM": (
         *set_reporting_vm(100, "10.0.0.53"),
-        *set_reporting_vm(102, "10.0.0.53", net0="bridge=vmbr0,link_down=1"),
+        *set_reporting_vm(
+            102, "10.0.0.53", net0=f"virtio={build_mac(102)},bridge=vmbr0,link_down=1"
+        ),
+    ),
+    "a disconnected device beside a connected one": (
+        *ORIGINAL,
+        *set_vm_with_second_device("bridge=vmbr0,link_down=1"),
+    ),
+    "a device on another bridge": (*ORIGINAL, *set_vm_with_second_device("bridge=vmbr1")),
+    "a device on another VLAN": (*ORIGINAL, *set_vm_with_second_device("bridge=vmbr0,tag=20")),
+    "a VLAN inside the guest": (
+        *ORIGINAL,
+        *set_reporting_vm(102, others=[build_device(102, "ens18.20", "10.0.0.53")]),
+    ),
+    "a load balancer's address on lo": (
+        *ORIGINAL,
+        *set_reporting_vm(102, "10.0.0.52", others=[build_interface("lo", "10.0.0.53")]),
+    ),
+    "a bridge inside the guests": set_vms_with_inner_address("br-mailcow", "172.22.1.1"),
+    "a tunnel inside the guests": set_vms_with_inner_address("wg0"),
+    "a link-local address": (
+        *set_reporting_vm(100, "169.254.0.53"),
+        *set_reporting_vm(102, "169.254.0.53"),
     ),
     "two VMs with a second device": (
         *set_reporting_vm(100, "10.0.0.53", net1="bridge=vmbr1"),
@@ -408,7 +470,7 @@ NO_DUPLICATE = {
     ),
     "configured on the other guest's second bridge": (
         *ORIGINAL,
-        *set_reporting_vm(100, "10.0.0.53", net1="bridge=vmbr1", ipconfig1="ip=10.0.0.53/24"),
+        *set_vm_with_second_device("bridge=vmbr1", ipconfig1="ip=10.0.0.53/24"),
     ),
     "only an IPv6 address": (
         *set_reporting_vm(100, "fd00::53"),

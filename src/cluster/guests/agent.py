@@ -24,18 +24,21 @@ NO_AGENT_ERROR = "guest agent is not running"
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
-# So do the tunnels of Cloudflare WARP and of 464XLAT (clat).
+# So do the tunnels of 464XLAT (clat) and of Cloudflare WARP (wgcf).
 INTERNAL_INTERFACE_PATTERN = re.compile(
-    r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus|pterodactyl"
-    r"|clat|CloudflareWARP|wgcf"
+    r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus|pterodactyl|clat|wgcf"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
+# WARP's own client can instead have a unique address, at which an organisation's devices reach it.
+WARP_INTERFACE, SHARED_WARP_ADDRESS = "CloudflareWARP", "172.16.0.2"
+VLAN_INTERFACE_PATTERN = re.compile(r"\.\d|vlan", re.IGNORECASE)  # Examples: eth0.20, vlan20
 READ_ONLY_FILE_SYSTEMS = ("cd9660", "cdfs", "erofs", "iso9660", "squashfs", "udf")
 PSEUDO_FILE_SYSTEMS = ("devfs", "fdescfs", "linprocfs", "linsysfs", "procfs")  # of FreeBSD
 ALWAYS_FULL_FILE_SYSTEMS = READ_ONLY_FILE_SYSTEMS + PSEUDO_FILE_SYSTEMS
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
 type AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
+type MacsByAddress = dict[str, set[str]]  # of the interfaces that have an IP address
 
 
 def fetch_addresses(
@@ -57,12 +60,16 @@ def fetch_addresses(
         for machine in guests
         if machine.vm_id not in skipped
     }
-    return {**reader.fetch_many(endpoints), **skipped}
+    responses = {
+        vm_id: tuple(response) if isinstance(response, dict) else response
+        for vm_id, response in reader.fetch_many(endpoints).items()
+    }
+    return {**responses, **skipped}
 
 
 def build_addresses_endpoint(
     machine: Machine, timeout: float = ADDRESS_TIMEOUT, throttle: bool = False
-) -> Endpoint[tuple[str, ...]]:
+) -> Endpoint[MacsByAddress]:
     """Return the API endpoint that lists a guest's IP addresses.
 
     That a guest agent is not running is remembered, except for a VM that has just started.
@@ -134,8 +141,10 @@ def fetch_file_systems(
     }
 
 
-def parse_addresses(interfaces: object) -> tuple[str, ...]:
+def parse_addresses(interfaces: object) -> MacsByAddress:
     """Return the IP addresses in a guest's list of network interfaces, IPv4 first.
+
+    A VLAN interface has the MAC address of its device but is on another network, so it gets none.
 
     The guest controls this data, so anything that is not a valid address is dropped. Raises
     ProxmoxError if a guest agent refuses the command.
@@ -144,14 +153,25 @@ def parse_addresses(interfaces: object) -> tuple[str, ...]:
     if isinstance(result, dict) and isinstance(error := result.get("error"), dict):
         reason = quote(sanitize(error.get("desc") or error.get("class")))
         raise ProxmoxError(f"the guest agent refused the request: {reason}", status=REFUSED)
-    addresses: list[str | None] = []
+    macs_by_address: MacsByAddress = {}
     for interface in _parse_agent_rows(interfaces):
-        if INTERNAL_INTERFACE_PATTERN.match(str(interface.get("name"))):
+        name = str(interface.get("name"))
+        addresses = _parse_interface_addresses(interface)
+        is_shared_tunnel = name == WARP_INTERFACE and SHARED_WARP_ADDRESS in addresses
+        if is_shared_tunnel or INTERNAL_INTERFACE_PATTERN.match(name):
             continue
-        values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
-        addresses += map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))
-    unique_addresses = dict.fromkeys(filter(None, addresses))
-    return tuple(sorted(unique_addresses, key=lambda address: ":" in address))
+        mac = parse_mac(interface.get("hardware-address", interface.get("hwaddr")))
+        for address in addresses:
+            macs = macs_by_address.setdefault(address, set())
+            if mac and not VLAN_INTERFACE_PATTERN.search(name):
+                macs.add(mac)
+    return dict(sorted(macs_by_address.items(), key=lambda item: ":" in item[0]))
+
+
+def _parse_interface_addresses(interface: Row) -> list[str]:
+    values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
+    addresses = map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))
+    return list(filter(None, addresses))
 
 
 def _parse_agent_rows(data: object) -> list[Row]:

@@ -45,7 +45,8 @@ def fetch_qdevice_host(reader: ClusterReader, node: str, running: list[Machine])
     unknown = []
     for guest in running:
         endpoint = build_addresses_endpoint(guest)
-        response = reader.fetch(endpoint) if reader.has_requested(endpoint) else None
+        reported = reader.fetch(endpoint) if reader.has_requested(endpoint) else None
+        response = tuple(reported) if isinstance(reported, dict) else None
         if address in _fetch_addresses(reader, guest, response):
             guests.append(guest)
         elif not probe_addresses_known(reader, guest, response):
