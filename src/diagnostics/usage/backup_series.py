@@ -9,7 +9,8 @@ from bisect import bisect_right
 from operator import attrgetter
 from typing import NamedTuple
 
-from ...cluster.tasks.task import KILLED_STATUS, Task
+from ...cluster.history.boots import fetch_next_boot
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...text.formatting import format_duration, group_by, join_present
 from ...text.times import MINUTE, TimeFormatter
@@ -47,7 +48,7 @@ def build_backup_series(
     for index, interval in enumerate(intervals):
         line_tasks = tasks_by_line.get(index, [])
         is_complete = record_start <= interval.part.start
-        if longest := _find_longest(line_tasks, is_complete, history.reader.now):
+        if longest := _find_longest(history, line_tasks, is_complete):
             figures.append(longest)
             cells.append(Cell(_format_task(longest), longest.seconds))
         elif line_tasks or not is_complete:
@@ -65,14 +66,24 @@ def build_backup_series(
     return Series(f"longest backup task on {node}", cells, has_varied, summary, footnote)
 
 
-def _find_longest(tasks: list[Task], is_complete: bool, now: float) -> Longest | None:
-    """A task that died, as with its node, got its end time only when Proxmox noticed."""
+def _find_longest(history: TaskHistory, tasks: list[Task], is_complete: bool) -> Longest | None:
+    now = int(history.reader.now)
     figures = (
-        Longest(task, max(0, (task.end_time or int(now)) - task.start_time), is_complete)
+        Longest(task, max(0, (task.end_time or now) - task.start_time), is_complete)
         for task in tasks
-        if task.status != KILLED_STATUS
+        if not _probe_died_with_node(history, task)
     )
     return max(figures, key=attrgetter("seconds"), default=None)
+
+
+def _probe_died_with_node(history: TaskHistory, task: Task) -> bool:
+    """Such a task gets its end time only after the boot.
+
+    Its status does not show this. A task that is stopped, or that gives up waiting for another
+    backup, can have "unexpected status" too.
+    """
+    boot = fetch_next_boot(history, task.node, task.start_time) if task.failed else None
+    return boot is not None and boot.up_since <= task.end_time
 
 
 def _is_much_shorter(figure: Longest, highest: Longest) -> bool:

@@ -98,9 +98,8 @@ def _record_gaps(reader: ClusterReader, failures: list[tuple[Storage, ProxmoxErr
 
     def classify(failure: tuple[Storage, ProxmoxError | str]) -> tuple[str, object]:
         storage, reason = failure
-        return storage.nodes[0], reason if isinstance(
-            reason, str
-        ) else reason.status or reason.cause
+        kind = reason if isinstance(reason, str) else reason.status or reason.cause
+        return storage.nodes[0], kind
 
     for (node, _), group in group_by(failures, classify).items():
         names = format_storage_names(storage.storage for storage, _ in group)

@@ -9,6 +9,7 @@ import pytest
 from src.text.times import DAY, HOUR, MINUTE
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import GIB
+from tests.support.events import START, set_boot_time
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.overrides import (
     NODES,
@@ -18,7 +19,7 @@ from tests.support.overrides import (
     set_row,
     set_storage,
 )
-from tests.support.periods import list_section
+from tests.support.periods import list_section, replay_state
 from tests.support.replay import normalize_path, record_requests
 from tests.support.request_queues import limit_request_queues
 from tests.support.rrd import UsageEpisode, build_node_metrics, build_rrd_rows
@@ -406,11 +407,30 @@ def test_a_running_task_is_marked_and_varies_only_by_being_longer(week):
     assert week.read_column(run_since("17T17:00"))[-1] == "2 h 3 min (still running)"
 
 
-def test_a_task_that_died_with_its_node_has_no_duration(week):
+@pytest.mark.parametrize(
+    "status", ["unexpected status", "unable to get last line from task log - "]
+)
+def test_a_task_that_died_with_its_node_has_no_duration(week, status):
     week.add_nightly_backups(10, 30)
-    week.add_backup("16T01:00", 420, status="unexpected status")
+    week.add_backup("16T01:00", 420, status=status)
+    week.overrides.append(set_boot_time(at("16T07:59") - START))
     assert week.read()[0] == backup_sentence("pve1 30 min (began Tue 01:00)")
     assert week.read_column() == ["none on record", "10 min", "30 min", "no data", "none on record"]
+
+
+@pytest.mark.parametrize("boot", ["13T12:00", "16T08:01"])
+def test_a_task_that_was_killed_on_a_running_node_has_its_duration(week, boot):
+    week.add_nightly_backups(10, 30)
+    week.add_backup("16T01:00", 420, status="unexpected status")
+    assert week.read(set_boot_time(at(boot) - START))[0] == backup_sentence(
+        "pve1 7 h (began Wed 01:00, with errors)"
+    )
+
+
+def test_a_hung_backup_that_was_stopped_is_the_longest(monkeypatch):
+    state = "long-backups/hung-stopped-again"
+    answer = replay_state(monkeypatch, state, tool="list_infrastructure", since="25d")
+    assert "Longest backup task on record: pve 21 days (began " in answer.text
 
 
 def forget_tasks_before(time):
