@@ -82,3 +82,15 @@ def test_a_false_figure_fails(case: Case, true: str, false: str) -> None:
 
 def test_a_node_whose_backups_are_left_out_is_an_omission(case: Case) -> None:
     assert list_kinds(case, "Longest backup task", "") == {Kind.OMISSION}
+
+
+def test_a_last_line_of_a_few_seconds_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = Node("pve1")
+    sim = Simulation(History(9, START - DAY, NOW, {"pve1": node}), Random(1))
+    node_actions.boot(sim, node)
+    for hours_ago, minutes in ((5, 10), (3, 40)):
+        sim.schedule(NOW - hours_ago * HOUR, back_up, minutes)
+    sim.schedule(NOW - HOUR + 5, back_up, 10)
+    case = finish_and_call(sim, monkeypatch, None, Span(NOW - 6 * HOUR, NOW - HOUR + 17), Loss())
+    assert "11:00 to 11:00 only" in case.answer.text
+    assert list_kinds(case, "", "") == set()

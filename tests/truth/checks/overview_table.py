@@ -72,7 +72,8 @@ def check_overview_table(case: Case) -> Iterator[Fault]:
         scale, *names = headings.split(" | ")
         end = None
         for text in texts:
-            span, cells = _parse_line(case, text, SECONDS_BY_HEADING[scale], len(names))
+            span, cells = _parse_line(text, SECONDS_BY_HEADING[scale], len(names))
+            span = _add_seconds(span, case.period, is_last=text == texts[-1])
             if end not in (None, span.start) or not case.period.contains(span):
                 yield Fault("the lines leave a gap, or reach beyond the period", text, span)
             end = span.end
@@ -81,8 +82,8 @@ def check_overview_table(case: Case) -> Iterator[Fault]:
                     yield Fault(reason, f"{name}: {text}", span)
 
 
-def _parse_line(case: Case, text: str, seconds: int, columns: int) -> tuple[Span, list[str]]:
-    """Return a line's time, and a cell for each column. The period's edges lack their seconds."""
+def _parse_line(text: str, seconds: int, columns: int) -> tuple[Span, list[str]]:
+    """Return a line's time, and a cell for each column."""
     label, *cells = text.split(" | ")
     if set(cells) <= {NO_DATA, NO_TASK}:
         span = parse_span(label, 0)
@@ -92,9 +93,14 @@ def _parse_line(case: Case, text: str, seconds: int, columns: int) -> tuple[Span
         cells.pop()
     else:
         span = Span(parse_time(label, 0), parse_time(label, 0) + seconds)
-    period = case.period
+    return span, cells
+
+
+def _add_seconds(span: Span, period: Span, is_last: bool) -> Span:
+    """The table gives the period's edges without their seconds. The last line can be that short."""
     start = period.start if 0 <= period.start - span.start < MINUTE else span.start
-    return Span(start, period.end if 0 <= period.end - span.end < MINUTE else span.end), cells
+    end = period.end if is_last and 0 <= period.end - span.end < MINUTE else span.end
+    return Span(start, end)
 
 
 def _check_cell(case: Case, column: re.Match[str], cell: str, span: Span) -> Iterator[str]:
