@@ -10,7 +10,17 @@ from tests.truth.calls import find_faults
 from tests.truth.checks.case import Case, Fault, Kind
 from tests.truth.cluster import backups, guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
-from tests.truth.cluster.history import DAY, HOUR, MINUTE, BackupJob, Burst, History, Node, Span
+from tests.truth.cluster.history import (
+    DAY,
+    FOREVER,
+    HOUR,
+    MINUTE,
+    BackupJob,
+    Burst,
+    History,
+    Node,
+    Span,
+)
 from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.api import Api
 
@@ -378,3 +388,16 @@ def test_the_end_of_its_metrics_stands_in_for_a_crash_unless_a_machine_had_later
         event(8, f"{DB} stopped when node pve2 went down, or just before", node="pve2"),
     ]
     assert misses_stop_with_node(sim, events) is is_missing
+
+
+@pytest.mark.parametrize(("hour_of_task", "is_false"), [(6, False), (8, True)])
+def test_a_node_goes_offline_later_only_if_it_loses_contact_after_its_task(
+    hour_of_task: int, is_false: bool
+) -> None:
+    sim, node = build_cluster_at_four()
+    node_actions.lose_contact(sim, node, HOUR)
+    sim.schedule(MIDNIGHT + 7 * HOUR, node_actions.lose_contact, node, FOREVER)
+    sim.schedule(MIDNIGHT + hour_of_task * HOUR, node_actions.update_package_index, node)
+    sim.run_until(NOW)
+    statement = event(4, f"{STILL_RAN} at 0{hour_of_task}:00 {WENT_OFFLINE}", node="pve2")
+    assert (Kind.FALSE in list_kinds(Api(sim.history), statement)) is is_false

@@ -25,7 +25,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"[Tt]he metrics of {_NODES}(?: ended)?": {Verb.METRICS_END},
     r"the node still ran .* \(it began a task\)": {Verb.TASK_START},
     r"the node still ran .* \(it finished a task\)": {Verb.TASK_END},
-    r"^later went offline without a shutdown": {Verb.CRASH},
+    r"^later went offline without a shutdown": {Verb.CRASH, Verb.LOSS_OF_CONTACT},
     rf"{_NODES} (?:was|were) offline at the due time": _OUTAGE | {Verb.DISCONNECTION},
     rf"{_NODES} went offline without a shutdown": {Verb.CRASH, Verb.LOSS_OF_CONTACT},
     rf"{_NODES} went \w+ without a shutdown": {Verb.CRASH},
