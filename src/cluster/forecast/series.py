@@ -3,7 +3,7 @@
 from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
-from operator import attrgetter
+from operator import attrgetter, sub
 from typing import NamedTuple
 
 from ...text.times import DAY
@@ -57,5 +57,4 @@ def find_lasting_peak(history: History, days: float) -> float:
 
 
 def measure_largest_fall(values: list[float]) -> float:
-    peaks = accumulate(values, max)
-    return max((peak - value for peak, value in zip(peaks, values, strict=True)), default=0)
+    return max(map(sub, accumulate(values, max), values, strict=True), default=0)
