@@ -3,7 +3,7 @@
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from aiohttp import web
@@ -88,16 +88,19 @@ def build_guest_metrics(
 def _build_metrics_function(
     fixed: Row, load: Row, episodes: Sequence[UsageEpisode], swing: float
 ) -> MetricsFunction:
+    @cache
+    def usual_values_at(second_of_day: int) -> Row:
+        angle = 2 * math.pi * (second_of_day - 2 * HOUR) / DAY  # the load is lowest at 02:00 UTC
+        factor = 1 - swing * math.cos(angle)
+        return fixed | {name: value * factor for name, value in load.items()}
+
     def values_at(moment: int) -> Row:
-        factor = 1 - swing * math.cos(
-            2 * math.pi * (moment - 2 * HOUR) / DAY
-        )  # lowest at 02:00 UTC
-        values = fixed | {name: value * factor for name, value in load.items()}
+        values = usual_values_at(moment % DAY if swing else 0)
         for episode in episodes:
             if episode.start < moment <= episode.end:
                 if episode.values is None:
                     return {}
-                values |= episode.values
+                values = values | episode.values
         return values
 
     return values_at
@@ -126,7 +129,7 @@ def _consolidate(readings: list[Row], use_maximum: bool) -> Row:
 
     Like RRDtool, omit a metric that is missing from more than half of the readings.
     """
-    if len(readings) == 1:
+    if readings.count(readings[0]) == len(readings):
         return readings[0]
     row = {}
     for name in max(readings, key=len):
