@@ -17,6 +17,7 @@ from argparse import ArgumentParser
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import product
 from pathlib import Path
 
 import psutil
@@ -145,9 +146,11 @@ def print_row(label: str, rounds: Sequence[Sequence[float]]) -> None:
     print(row, flush=True)
 
 
-def print_figures(label: str, runs: Sequence[Callable[[], dict[str, float]]]) -> None:
+def print_figures(
+    label: str, runs: Sequence[Callable[[], dict[str, float]]], count: int = START_ROUNDS
+) -> None:
     """Call the functions alternately, and print a row for each figure that they return."""
-    rounds = [[run() for run in runs] for _ in range(START_ROUNDS + 1)][1:]
+    rounds = [[run() for run in runs] for _ in range(count + 1)][1:]
     for name in rounds[0][0]:
         print_row(f"{label}: {name}", [[figures[name] for figures in row] for row in rounds])
 
@@ -274,18 +277,17 @@ def measure_growth(checkouts: list[Path]) -> None:
 
 def measure_periods(checkouts: list[Path]) -> None:
     """Print the cost of a period's overview, with a usual and a tenfold number of storages."""
-    for nodes, machines, storages in PERIOD_CLUSTERS:
+    for (nodes, machines, storages), since in product(PERIOD_CLUSTERS, ("24h", "7d")):
         options = {"with_rrd": True, "storages": storages - DEFAULT_STORAGES_PER_NODE * nodes}
         with (
             serve_in_subprocess(nodes, machines, LATENCY, **options) as environ,
             ExitStack() as stack,
         ):
             servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
-            for since in ("24h", "7d"):
-                runs = [
-                    partial(measure_call, s, "list_infrastructure", since=since) for s in servers
-                ]
-                print_figures(f"since={since}, {nodes} nodes, {storages} storages", runs)
+            runs = [partial(measure_call, s, "list_infrastructure", since=since) for s in servers]
+            print_figures(
+                f"since={since}, {nodes} nodes, {storages} storages", runs, SLOW_CALL_ROUNDS
+            )
 
 
 def measure_slow_calls(checkouts: list[Path]) -> None:
