@@ -77,8 +77,13 @@ async def _prepare_first_call(ctx: Any, call_next: Any) -> Any:
     """A client lists the tools when it starts, usually long before it calls one."""
     result = await call_next(ctx)
     if ctx.method == "tools/list":
-        Timer(IMPORT_DELAY, import_call_modules).start()
+        Timer(IMPORT_DELAY, _import_and_collect).start()
     return result
+
+
+def _import_and_collect() -> None:
+    import_call_modules()
+    gc.collect()  # or the first call may have to scan all the imported objects
 
 
 def _exit_now(status: int) -> None:
