@@ -71,7 +71,8 @@ def _fetch_storages(reader: ClusterReader, responding: Collection[str]) -> list[
         (node,) = storage.nodes
         uptime = parse_int(reader.nodes.get(node, {}).get("uptime")) or 0
         is_prompt = node not in reader.timeouts  # the proof that it responds can be a cached one
-        return node in responding, bool(storage.active), is_prompt, bool(storage.total), uptime
+        is_active = bool(storage.total)  # by pvestatd's report, if the node's own list is missing
+        return node in responding, is_active, is_prompt, uptime
 
     storages = [
         s for s in fetch_node_storages(reader, reader.online) if s.type not in OMITTED_TYPES

@@ -246,6 +246,23 @@ def test_a_directory_with_the_root_disks_size_has_its_size(week, name, kind, has
     assert week.read() == [storage_sentence(f'"{name}" on pve1 {figure}')]
 
 
+@pytest.mark.parametrize("is_on_root_disk_now", [True, False])
+def test_the_root_disks_size_counts_then_and_now(week, is_on_root_disk_now):
+    """The two sizes differ by under a tenth, as those of a ZFS root pool do over time."""
+    root, other = ROOT_DISK_SIZE / GIB, 1.05 * ROOT_DISK_SIZE / GIB
+    then, now = (other, root) if is_on_root_disk_now else (root, other)
+    past = filled("01", "16", 0.52 * then, then)
+    week.add_storage("usb", past, used=now / 2, total=now, kind="dir")
+    assert week.read() == [storage_sentence(f'"usb" on pve1 52% of {then:.1f} GiB')]
+
+
+def test_a_joined_line_keeps_the_reason_of_each_column(week):
+    week.add_storage("tank", filled("14", "15", 70), between("15", "17"))
+    week.add_backup("14T01:00", 10)
+    week.add_backup("17T01:00", 30)
+    assert "Tue 2026-12-15 to Wed 2026-12-16 | no data | none on record" in week.read()
+
+
 def test_a_time_without_rows_is_named_and_its_lines_are_joined(week):
     week.add_storage("tank", filled("14", "15", 70), between("15", "17"))
     assert week.read(until="2026-12-17 18:00") == [
@@ -297,9 +314,25 @@ def hang_node(node):
         ([set_storage("share", "pve3", active=0, total=0, used=0)], "pve2"),
         ([PVE3_OFFLINE], "pve2"),
         (hang_node("pve3"), "pve2"),
+        ([delay_response("/nodes/pve3/services", 3600)], "pve2"),
+        (
+            [
+                *(set_storage("share", node, active=0, total=0, used=0) for node in NODES[:2]),
+                delay_response("/nodes/pve3/storage", 3600),
+            ],
+            "pve3",
+        ),
         ([set_storage("share", node, active=0, total=0, used=0) for node in NODES], "pve3"),
     ],
-    ids=["longest uptime", "inactive", "offline", "hung", "inactive everywhere"],
+    ids=[
+        "longest uptime",
+        "inactive",
+        "offline",
+        "hung",
+        "slow",
+        "slow but active",
+        "inactive everywhere",
+    ],
 )
 def test_a_shared_storage_is_read_from_the_node_that_knows_most(week, overrides, node):
     week.add_storage("share", nodes=NODES)
@@ -330,6 +363,27 @@ def test_a_storage_with_coarser_rows_than_the_period_says_by_how_much(ask):
         ),
         'For "old" on pve2, times and the edges of the period can be off by up to 3 h.',
     ]
+
+
+def test_no_line_is_finer_than_the_rows_of_a_storage(ask):
+    week = Week(ask, 9)
+    week.timeframe = "day"
+    week.set_io_wait("pve1")
+    week.add_storage("old", filled("17T17:00", "17T17:30", 70), nodes=["pve2"], version=8)
+    column = week.read_column(set_version("pve2", 8), since="16:00", until="19:00")
+    assert column == ["50%", "70%", "50%"]
+
+
+def test_storages_that_fail_in_different_ways_have_their_own_reasons(week):
+    def fail(name, **response):
+        path = normalize_path(f"/nodes/pve2/storage/{name}/rrddata?timeframe=week&cf=MAX")
+        return lambda recorded: recorded["before"].update({path: response})
+
+    week.add_storage("usb", nodes=["pve2"])
+    late = fail("local", status=200, hangs=True)
+    answer = week.ask(late, fail("usb", status=0, error="[Errno 113] No route to host"))
+    assert 'past usage of storage "local" on pve2: no response in time' in answer.data["not_seen"]
+    assert any(gap.startswith('past usage of storage "usb" on') for gap in answer.data["not_seen"])
 
 
 def test_a_storage_without_rows_or_a_response_is_not_checked(week):
@@ -495,6 +549,14 @@ def test_the_io_wait_of_a_day_needs_18_hours_of_data(week, hours, has_column):
     week.set_io_wait("pve1", between("15", "16", iowait=0.2), gap)
     column = ["0%", "0%", "20% (data for only 18 h)", "0%", "0%"]
     assert week.read_column() == (column if has_column else [])
+
+
+def test_the_first_line_has_the_io_wait_of_a_row_that_began_before_the_period(ask):
+    week = Week(ask, 8)
+    week.timeframe = "year"
+    thursday = at("17") - 77 * DAY  # 2026-10-01
+    week.set_io_wait("pve1", UsageEpisode(thursday, thursday + 7 * DAY, {"iowait": 0.08}))
+    assert week.read_column(since="2026-10-03", until="2026-10-20") == ["8%", "0%", "0%"]
 
 
 def test_a_list_of_machines_points_to_the_overview(ask):
