@@ -9,7 +9,6 @@ from ..cluster.backups.backups import (
     probe_no_enabled_job,
 )
 from ..cluster.backups.record import fetch_backup_record
-from ..cluster.backups.retention import fetch_retentions
 from ..cluster.backups.search import list_backup_tasks_since
 from ..cluster.guests.machines import ignore_backup_processes
 from ..cluster.guests.unwanted_stops import fetch_lasting_stops, fetch_unwanted_stops
@@ -20,6 +19,7 @@ from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.explanations.backup_jobs import explain_jobs_of_machines
+from ..diagnostics.explanations.retentions import explain_retentions
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_uncertainty
 from ..diagnostics.rules.base import Finding, Severity
@@ -116,7 +116,7 @@ def fetch_retention_details(selection: Selection) -> Details:
     details = Details()
     if not selection.has_many_machines:
         for machine in selection.without_templates:
-            retentions = tuple(fetch_retentions(selection.reader, machine))
+            retentions = tuple(explain_retentions(selection.reader, machine))
             details.update(machine, backup_retention=retentions)
     if selection.has_few_machines or selection.wants_details:
         details.notes += explain_jobs_of_machines(selection.history, selection.shown)

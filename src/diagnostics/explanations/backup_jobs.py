@@ -7,7 +7,6 @@ from ...cluster.backups.backups import (
     get_job_target,
     job_includes_machine,
 )
-from ...cluster.backups.retention import explain_retention
 from ...cluster.backups.runs import fetch_failed_runs, may_be_stuck
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
@@ -20,6 +19,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import DEFAULT_STORAGE
 from .backup_targets import format_target
+from .retentions import explain_retention
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
@@ -27,7 +27,7 @@ INTERRUPTING_MODES = ("stop", "suspend")
 
 
 def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]:
-    """Describe the jobs for the overview, which does not request the storages' own retention."""
+    """Describe the jobs for the overview, which reads a storage only to compare jobs."""
     reader = history.reader
     jobs = fetch_enabled_jobs(reader)
     failed_runs = _explain_failed_runs(history)
@@ -67,6 +67,12 @@ def explain_blocking_backup(history: TaskHistory, task: Task) -> str:
     if may_be_stuck(history, task):
         text += " No other backup can run there until it ends, so check that task's log."
     return text
+
+
+def format_schedule(job: BackupJobRow) -> str:
+    """Example: schedule "21:00". Return "" if the job has none."""
+    schedule = job.get("schedule")
+    return f"schedule {quote(sanitize(schedule, MAX_OPTION_CHARS))}" if schedule else ""
 
 
 def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:
@@ -118,10 +124,5 @@ def _join_ids(machines: list[Machine]) -> str:
 
 def _format_job(job: BackupJobRow, retention: str, scope: str = "") -> str:
     """Example: Backup job "nightly": storage "pbs", schedule "21:00", keeps daily 7."""
-    schedule = job.get("schedule")
-    options = join_present(
-        format_target(get_job_target(job)),
-        schedule and f"schedule {quote(sanitize(schedule, MAX_OPTION_CHARS))}",
-        retention,
-    )
+    options = join_present(format_target(get_job_target(job)), format_schedule(job), retention)
     return f"Backup job {quote(get_job_name(job))}{scope}: {options}."

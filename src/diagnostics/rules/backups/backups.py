@@ -13,6 +13,7 @@ from ....cluster.backups.backups import (
     probe_backup_covered,
 )
 from ....cluster.backups.record import BackupRecord, fetch_backup_record
+from ....cluster.backups.retention_conflicts import fetch_retention_conflicts
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.history.lifetimes import find_node_at
 from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
@@ -46,6 +47,7 @@ from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
 from .notifications import check_notifications
+from .pruned_backups import check_pruned_backups
 from .running_backups import check_running_backups
 from .unscheduled_backups import check_unscheduled_backups
 
@@ -78,6 +80,8 @@ TMPDIR_EXPLANATION = (
 def check_backups(context: RuleContext) -> Iterator[Finding]:
     machines = [machine for machine in context.fetch_machines() if not machine.template]
     jobs = fetch_backup_jobs(context.reader, machines)
+    # This may wait for the storages' configuration, which must not delay the logs.
+    conflicts = context.reader.api.submit(fetch_retention_conflicts, context.reader, jobs)
     due = find_due_backups(jobs)
     history = context.fetch_history()
     record = fetch_backup_record(history, context.fetch_machines(), due)
@@ -91,6 +95,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     yield from check_missing_backups(context, due, outcomes)
     yield from check_empty_backups(context, record)
     yield from check_failed_thaws(context, record)
+    yield from check_pruned_backups(context.reader, conflicts.result())
     if not due:
         yield from check_unscheduled_backups(record, machines)
     yield from check_backup_jobs(context, jobs, machines, record, outcomes)

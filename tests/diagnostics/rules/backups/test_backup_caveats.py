@@ -74,8 +74,14 @@ def test_a_job_that_protects_its_backups_is_given_no_retention(call):
 def test_a_job_without_a_retention_prunes_by_that_of_its_storage(call, setting, is_pruned):
     storage = set_response("/storage", [{"storage": "nas", "prune-backups": setting}])
     state = *add_jobs({"prune-backups": None}, {}), storage
-    assert 'keeps monthly 12, but job "nightly" may prune the same backups' in call(*state).text
+    assert (PRUNING in call(*state).text) is is_pruned
     assert (PRUNING in call(*state, tool="list_machines", name="100").text) is is_pruned
+
+
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
+def test_a_job_whose_retention_is_unknown_may_prune(call, arguments):
+    text = call(*add_jobs({"prune-backups": None}, {}), **arguments).text
+    assert 'keeps monthly 12, but job "nightly" may prune the same backups' in text
 
 
 @pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
