@@ -1,5 +1,6 @@
 """The guests of a backup job, and which of their volumes it includes."""
 
+import re
 from collections.abc import Iterator
 from typing import NamedTuple, TypedDict
 
@@ -12,6 +13,10 @@ from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from ..disks.disks import PASSED_THROUGH_GAP_LABEL
 from ..guests.volumes import is_bind_mount
 from .backups import fetch_enabled_jobs, job_includes_machine
+
+# The ID of a volume's owner is its directory, or else part of its name. A linked clone's volume
+# follows that of its base (`parse_volname` in pve-storage's plugins).
+VOLUME_OWNER = re.compile(r"[:/](?:(\d+)/|(?:vm|subvol|base|basevol)-(\d+)-)[^/]+$")
 
 
 class VolumeTree(TypedDict, total=False):
@@ -34,6 +39,7 @@ class ExcludedVolume(NamedTuple):
     guest: str  # Example: VM 101 (files)
     option: str  # Example: scsi1
     host_path: str  # of a bind mount, not sanitised; otherwise empty
+    is_erased_by_restore: bool
 
 
 def build_included_volumes_endpoint(job_id: str) -> Endpoint[VolumeTree]:
@@ -123,7 +129,16 @@ def parse_excluded_volumes(guest: VolumeTree) -> Iterator[ExcludedVolume]:
         if not parse_bool(volume.get("included")) and not option.startswith("efidisk"):
             source = str(volume.get("name"))
             host_path = (source.rstrip("/") or "/") if is_bind_mount(option, source) else ""
-            yield ExcludedVolume(vm_id, _format_guest(guest), option, host_path)
+            # A restore destroys a container's own volumes (`create_vm` in API2/LXC.pm), but keeps
+            # a VM's excluded disks as unused disks.
+            is_erased = guest.get("type") == "lxc" and _parse_owner(source) == vm_id
+            yield ExcludedVolume(vm_id, _format_guest(guest), option, host_path, is_erased)
+
+
+def _parse_owner(source: str) -> int | None:
+    """Return the ID of the guest that owns a volume, or None for a path on the node."""
+    match = None if source.startswith("/") else VOLUME_OWNER.search(source)
+    return int(match[1] or match[2]) if match else None
 
 
 def _format_guest(guest: VolumeTree) -> str:

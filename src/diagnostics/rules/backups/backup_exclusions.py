@@ -3,15 +3,21 @@
 A bind mount is always reported as excluded, even if other software backs it up.
 """
 
+from collections.abc import Iterator
+
 from ....cluster.backups.included_volumes import ExcludedVolume
 from ....cluster.guests.config import fetch_optional_configs
 from ....cluster.guests.volumes import parse_disk_size, parse_mount_path
+from ....cluster.history.lifetimes import list_own_tasks
+from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Machine
 from ....text.formatting import MAX_NAMES, format_bytes, group_by, inflect, join_truncated
 from ....text.sanitize import quote, sanitize
+from ....text.times import WEEK
 from ....transport.reader import ClusterReader
 from ....transport.values import Row
 
+RESTORE_WARNING = "Restoring a backup over a container erases its excluded volumes too."
 # The data may well have a backup: the path can be a NAS's share.
 BIND_MOUNT_ADVICE = (
     "A container's backup never includes bind mounts, so any data there that matters needs its own "
@@ -20,12 +26,15 @@ BIND_MOUNT_ADVICE = (
 
 
 def explain_exclusions(
-    reader: ClusterReader, excluded: list[ExcludedVolume], machines: list[Machine]
+    history: TaskHistory, excluded: list[ExcludedVolume], machines: list[Machine]
 ) -> str:
     """Volumes and bind mounts each have their own list, so that many paths hide no disk."""
     sentences = []
     if volumes := [volume for volume in excluded if not volume.host_path]:
-        sentences.append(f"Backups exclude {_explain_volumes(reader, volumes, machines)}.")
+        sentences.append(f"Backups exclude {_explain_volumes(history.reader, volumes, machines)}.")
+    if erased_ids := {volume.vm_id for volume in volumes if volume.is_erased_by_restore}:
+        containers = [machine for machine in machines if machine.vm_id in erased_ids]
+        sentences += [RESTORE_WARNING, *_explain_restores(history, containers)]
     if mounts := [volume for volume in excluded if volume.host_path]:
         verb = "also exclude" if volumes else "exclude"
         sentences += [f"Backups {verb} {_format_bind_mounts(mounts, machines)}.", BIND_MOUNT_ADVICE]
@@ -40,6 +49,27 @@ def _explain_volumes(
     named = (m for m in machines if m.vm_id in named_ids and m.status != "unknown")
     configs = fetch_optional_configs(reader, named)
     return join_truncated(_format_volume(v, configs.get(v.vm_id, {})) for v in volumes)
+
+
+def _explain_restores(history: TaskHistory, containers: list[Machine]) -> Iterator[str]:
+    """Name the containers that were restored in the last week."""
+    restored = []
+    end_times = []
+    for container in containers:
+        restores = (t for t in list_own_tasks(history, container) if t.type == "vzrestore")
+        end_time = max((task.end_time for task in restores if task.succeeded), default=0)
+        if end_time > history.reader.now - WEEK:
+            restored.append(container)
+            end_times.append(end_time)
+    if restored:
+        names = ", ".join(container.short for container in restored)
+        if len(restored) > MAX_NAMES:
+            names = f"CTs {', '.join(str(container.vm_id) for container in restored)}"
+        when = history.reader.fetch_time_formatter().format_when(*end_times)
+        yield (
+            f"{names} {inflect(restored, 'was', 'were')} restored {when}, so "
+            f"{inflect(restored, 'its', 'their')} excluded volumes may be empty now."
+        )
 
 
 def _format_volume(volume: ExcludedVolume, config: Row) -> str:

@@ -121,4 +121,5 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
             excluded += parse_excluded_volumes(guest)
     if excluded:
         unique = list(dict.fromkeys(excluded))  # several jobs may exclude the same volume
-        yield Finding(Severity.NOTICE, explain_exclusions(reader, unique, context.fetch_machines()))
+        text = explain_exclusions(context.fetch_history(), unique, context.fetch_machines())
+        yield Finding(Severity.NOTICE, text)
