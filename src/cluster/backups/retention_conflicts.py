@@ -8,6 +8,8 @@ Known limits:
 
 - Jobs with equal retentions have no conflict, although the rarer one keeps fewer of its backups.
 - A job that names no storage is compared only with other such jobs, by their own retentions.
+- The comparison is an estimate. A job with Keep Hourly or Keep Last can have a conflict although it
+  loses only backups from within a day, which the warning's advice does not bring back.
 """
 
 import math

@@ -97,6 +97,12 @@ def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
     }
 
 
+def fetch_job_id_by_task(history: TaskHistory) -> dict[Task, str]:
+    """Return the job of each backup task, of any age, that can only be at one job's times."""
+    job_ids_by_task = _fetch_job_ids_by_task(history, 0)
+    return {task: job_ids[0] for task, job_ids in job_ids_by_task.items() if len(job_ids) == 1}
+
+
 @once_per_call
 def _fetch_job_ids_by_task(history: TaskHistory, since: float) -> dict[Task, list[str]]:
     """Return the jobs that each task since a time may belong to, if it must be one of theirs."""

@@ -15,7 +15,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.errors import is_unsupported
 from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
-from ...transport.values import parse_rows
+from ...transport.values import parse_int, parse_rows
 from .logs import fetch_vzdump_logs
 from .task import Task, parse_task
 from .task_types import Operation
@@ -46,12 +46,14 @@ class NodeTaskIndex(NamedTuple):
         complete_since: The end time of the oldest task, or 0 if the node has discarded no tasks.
         failed_ids: The `vm_id` of each failed task.
         join_time: When the node joined the cluster. Older tasks belong to other machines.
+        start_times: When each task began, including the consoles that `tasks` omits.
     """
 
     tasks: dict[int | None, list[Task]]
     complete_since: int = 0
     failed_ids: frozenset[int | None] = frozenset()
     join_time: int = 0
+    start_times: frozenset[int | None] = frozenset()
 
 
 NO_INDEX = NodeTaskIndex({})
@@ -71,9 +73,9 @@ def parse_task_index(data: object) -> NodeTaskIndex:
     since = parse_task(rows[-1]).end_time if size >= INDEX_ROTATION_BYTES else 0
     failed = frozenset(task.vm_id for task in tasks if task.failed)
     joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
-    return NodeTaskIndex(
-        group_by(tasks, attrgetter("vm_id")), since, failed, join_time=next(joins, 0)
-    )
+    start_times = frozenset(parse_int(row.get("starttime")) for row in rows)
+    by_vm_id = group_by(tasks, attrgetter("vm_id"))
+    return NodeTaskIndex(by_vm_id, since, failed, next(joins, 0), start_times)
 
 
 # All running tasks, and the last 25 finished tasks of each node, including offline nodes.

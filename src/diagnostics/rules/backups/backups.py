@@ -49,6 +49,7 @@ from .missing_backups import check_missing_backups
 from .notifications import check_notifications
 from .pruned_backups import check_pruned_backups
 from .running_backups import check_running_backups
+from .slower_backups import check_slower_backups
 from .unscheduled_backups import check_unscheduled_backups
 
 SAME_RUN_PERIOD = 12 * HOUR  # backups that are further apart count as different runs
@@ -101,6 +102,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     yield from check_backup_jobs(context, jobs, machines, record, outcomes)
     if context.is_cluster_wide:
         yield from check_notifications(record)
+        yield from check_slower_backups(history, jobs)
         yield from (Finding(Severity.OK, line) for line in explain_all_jobs(history, machines))
     storages = fetch_backup_storages(
         record, context.fetch_machines(), context.online, context.storage_endpoint
