@@ -44,6 +44,7 @@ class Ttl:
     CEPH_HOSTS = HOUR
     CERTIFICATES = HOUR
     STORAGE_GROWTH = HOUR
+    DAILY_CPU = HOUR
     DISKS = 6 * HOUR  # also after a timeout, because SMART queries wake sleeping disks
     TOKEN_EXPIRY = 6 * HOUR
     LAST_KNOWN = math.inf  # only stands in for a late response

@@ -4,7 +4,7 @@ from .backups import backups, replication
 from .base import Rule, Topic
 from .ceph import ceph
 from .disks import disks, multipath, unlisted_disks, zfs_pools
-from .guests import failed_tasks, machines, restarts, root_disks, stops, waits
+from .guests import busier_machines, failed_tasks, machines, restarts, root_disks, stops, waits
 from .nodes import expiry, ha, ha_disks, networks, nodes, quorum, updates
 from .storage import hanging_storages, inactive_storages, storages, thin_pools, unmounted_disks
 
@@ -17,6 +17,7 @@ ALL_RULES = (
     *stops.RULES,
     *restarts.RULES,
     *waits.RULES,
+    *busier_machines.RULES,
     *ha.RULES,
     *ha_disks.RULES,
     *ceph.RULES,
