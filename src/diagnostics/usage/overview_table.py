@@ -17,7 +17,7 @@ from .storage_series import build_storage_series
 from .table_lines import Line, format_table
 
 MAX_COLUMNS_PER_KIND = 3
-STORAGE_CAVEAT = "A brief peak can be missing, and writes can fail with space left."
+STORAGE_CAVEAT = "A peak can be missing, and writes can fail with space left."
 BACKUP_CAVEAT = "Tasks can be of different machines, and can wait for each other."
 
 

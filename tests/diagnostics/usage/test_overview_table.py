@@ -27,7 +27,7 @@ from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import TASK_LIST_PATH, add_backup_task, add_task, forget_backups
 
 TITLE = "Storages, backups and IO wait over time"
-STORAGE_CAVEAT = "A brief peak can be missing, and writes can fail with space left."
+STORAGE_CAVEAT = "A peak can be missing, and writes can fail with space left."
 BACKUP_CAVEAT = "Tasks can be of different machines, and can wait for each other."
 NODE_METRICS = {"cpu": 0.2, "maxcpu": 16, "mem": GIB, "maxmem": 4 * GIB, "disk": 1, "maxdisk": 2}
 ROOT_DISK_SIZE = healthy_recording()["before"]["/nodes"]["data"][0]["maxdisk"]
@@ -218,6 +218,13 @@ def test_a_row_with_an_enlargement_gives_only_a_lower_bound(week):
     before = filled("01", "15T04:10", 50)
     week.add_storage("tank", filled("15T03:00", "15T03:10", 45, 50), before, used=50)
     assert week.read() == [storage_sentence('"tank" on pve1 50%')]
+
+
+def test_a_peak_of_hours_can_be_missing_if_another_dataset_filled_the_pool(ask):
+    week = Week(ask, 8)
+    week.add_storage("tank", filled("15T03:10", "15T05:40", 45, total=45), used=45)
+    (sentence,) = week.read()
+    assert '"tank" on pve1 45%. A peak can be missing' in sentence
 
 
 def test_a_pool_that_was_enlarged_and_trimmed_keeps_its_earlier_rows(week):
