@@ -55,7 +55,7 @@ def format_usage_trend(storage: Storage) -> str:
 
 
 def _format_past_usage(past: PastUsage, storage: Storage) -> str:
-    """Example: usage is 42.0 GiB higher than a week ago and has ranged from 74% to 81% since."""
+    """Example: usage is 42.0 GiB higher than a week ago."""
     then = "a week ago" if past.days_ago == 7 else f"{pluralize(past.days_ago, 'day')} ago"
     change = _format_change(past, storage)
     usage_range = _format_range(past, storage)
@@ -79,12 +79,15 @@ def _format_change(past: PastUsage, storage: Storage) -> str:
 
 
 def _format_range(past: PastUsage, storage: Storage) -> str:
-    """Give the range since then, with a leading space, if it goes beyond both ends."""
+    """Give the range since then, with a leading space, if it goes beyond both ends.
+
+    The RRD rows are averages, so the usage may have been lower and higher still.
+    """
     lower, higher = sorted([share(past.used, past.total), storage.fullness])
     if max(lower - past.lowest, past.highest - higher) <= NOTABLE_DIFFERENCE_RATIO:
         return ""
     lowest, highest = format_percent(past.lowest), format_percent(past.highest)
-    return f" and has ranged from {lowest} to {highest} since"
+    return f" and has been as low as {lowest} and as high as {highest} since"
 
 
 def format_forecast(storage: Storage) -> str:

@@ -138,7 +138,7 @@ def test_a_single_jump_has_the_usage_of_a_week_ago(list_storage):
 def test_a_moving_usage_has_its_range(list_storage, last_week, change):
     usages = [84, 84, 80, 87, 80, 87, last_week, last_week]
     row = find_row(list_storage(lambda age: usages[min(age // DAY, 7)]))
-    assert f"usage is {change} a week ago and has ranged from 80% to 87% since" in row
+    assert f"usage is {change} a week ago and has been as low as 80% and as high as 87%" in row
 
 
 def test_a_backup_before_the_pruning_is_steady(list_storage):
@@ -169,7 +169,7 @@ def test_an_enlarged_storage_is_still_steady(list_storage):
     ("nights", "text"),
     [
         (0, "usage is falling"),
-        (2, "usage is 25.0 GiB lower than a week ago and has ranged from 54% to 95% since"),
+        (2, "25.0 GiB lower than a week ago and has been as low as 54% and as high as 95% since"),
         (5, "full in about 3 days"),
     ],
 )
