@@ -183,8 +183,8 @@ FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 BACKUP_SIZES = re.compile(
-    r"[Tt]he latest (?:known )?backups? of (?:(?P<some>\d+) of the \d+|the (?P<all>\d+)|.*?) "
-    r"(?:machines )?took (?P<mib>[\d.]+) MiB"
+    r"[Tt]he latest (?:known )?good backups? of (?:(?P<some>\d+) of the \d+|the (?P<all>\d+)|.*?) "
+    r"(?:machines )?wrote (?P<mib>[\d.]+) MiB"
 )
 NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in the latest logs")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")

@@ -1,4 +1,4 @@
-"""Give the size of the latest backups on each storage.
+"""Give the size of the latest good backups on each storage.
 
 Templates are left out, as in the count of the machines that were backed up.
 """
@@ -29,9 +29,9 @@ def _describe_sizes(
 ) -> str:
     storage = backup_storage.storage
     archives = [guest.archives[0] for guest in guests if guest.archives]
-    latest = "latest" if probe_all_later_logs(record, archives) else "latest known"
+    latest = "latest good" if probe_all_later_logs(record, archives) else "latest known good"
     total = sum(archive.size for archive in archives)
-    predicate = f"took {format_file_size(total)} on {format_storage_location(storage)}"
+    predicate = f"wrote {format_file_size(total)} to {format_storage_location(storage)}"
     if storage.total and storage.available is not None:
         predicate += f", which has {format_bytes(storage.available)} free"
     predicate += f". {_compare_with_usage(backup_storage, total)}"
