@@ -24,6 +24,7 @@ MAX_GLITCH_ROWS = 2  # a reading can be split between two rows
 # A VM's memory on the node omits huge pages. It says nothing about the guest if it is usually less
 # than this fraction of the guest's own figure.
 MIN_ON_NODE_RATIO = 0.5
+MAX_BACKUP_MEMORY = 1024**3  # a guess at what the buffers of a stopped VM's backup can hold
 
 type Column = list[float | None]
 type ValueCombiner = Callable[[float, float], float]
@@ -273,7 +274,7 @@ def _choose_vm_memory(memory: Column, on_node: Column, is_on_node: bool | None) 
 
     Proxmox records the node's figure whenever the guest reports none, as during its boot. Such a
     row counts for the guest only if it is below the guest's median, as when a VM no longer boots,
-    and if its run did not end without any report, as the backup of a stopped VM does.
+    and if it does not look like the backup of a stopped VM.
     """
     if is_on_node:
         return on_node
@@ -292,16 +293,17 @@ def _choose_vm_memory(memory: Column, on_node: Column, is_on_node: bool | None) 
     high_row_count = inside.count(None) - memory.count(None) - len(low_rows)
     if is_on_node is None and high_row_count > len(reported):
         return on_node
-    for index in low_rows - _find_runs_without_report(memory, inside):
+    for index in low_rows - _find_backup_rows(memory, inside):
         inside[index] = memory[index]
     return inside
 
 
-def _find_runs_without_report(memory: Column, inside: Column) -> set[int]:
-    """Return the indexes of the rows of each run that ended without a figure from the guest."""
+def _find_backup_rows(memory: Column, inside: Column) -> set[int]:
+    """Return the indexes of the rows with little memory in runs that ended without any report."""
     stops = [index for index, used in enumerate(memory) if used is None]
     runs = (range(previous + 1, stop) for previous, stop in pairwise([-1, *stops]))
-    return {*run for run in runs if all(inside[index] is None for index in run)}
+    unreported = {*run for run in runs if all(inside[index] is None for index in run)}
+    return {index for index in unreported if (memory[index] or 0) < MAX_BACKUP_MEMORY}
 
 
 def _discard_glitches(rates: Column) -> Column:

@@ -60,6 +60,16 @@ def test_the_backups_of_a_stopped_vm_do_not_lower_its_memory(nights):
     assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
 
 
+def test_the_backup_of_a_stopped_vm_with_full_buffers_does_not_lower_its_memory():
+    states = [*[LINUX] * 4, STOPPED, *[(600 * MIB, 600 * MIB)] * 3, STOPPED]
+    assert summarize_memory(states) == (2 * GIB, 2 * GIB, False)
+
+
+def test_a_finished_run_without_a_balloon_driver_counts():
+    states = [*[(6 * GIB, 7 * GIB)] * 2, STOPPED, *[(3 * GIB, 3 * GIB)] * 4, STOPPED]
+    assert summarize_memory(states) == (4 * GIB, 6 * GIB, False)
+
+
 @pytest.mark.parametrize(
     "ending", [[STOPPED, *[NO_BOOT] * 4], [*[NO_BOOT] * 4, STOPPED]], ids=["start", "reboot"]
 )
