@@ -197,6 +197,17 @@ def test_the_time_is_that_of_the_first_row_with_the_percentage(week):
     assert week.read()[0] == storage_sentence('"tank" on pve1 97% (first recorded Tue 00:00)')
 
 
+@pytest.mark.parametrize("since", ["2026-12-13", "2026-12-13 04:10"])
+def test_a_storage_that_was_full_before_the_period_did_not_fill_at_its_start(week, since):
+    week.add_storage("tank", filled("01", "15", 100))
+    assert "100% (at the period's start)" in week.read(since=since)[0]
+
+
+def test_a_storage_that_is_full_in_its_first_row_has_the_time_if_that_is_later(week):
+    week.add_storage("tank", between("01", "14"), filled("14", "15", 100))
+    assert "100% (first recorded Mon 00:00, no data for " in week.read()[0]
+
+
 def test_under_three_lines_give_a_time_but_no_table(week):
     week.timeframe = "day"
     week.set_io_wait("pve1")
@@ -230,7 +241,7 @@ def test_a_peak_of_hours_can_be_missing_if_another_dataset_filled_the_pool(ask):
 def test_a_pool_that_was_enlarged_and_trimmed_keeps_its_earlier_rows(week):
     week.add_storage("thin", filled("01", "16", 99), used=40, total=400, kind="lvmthin")
     assert week.read()[0] == storage_sentence(
-        '"thin" on pve1 99% of 100.0 GiB (first recorded Sun 00:00)'
+        '"thin" on pve1 99% of 100.0 GiB (at the period\'s start)'
     )
     assert week.read_column() == ["99% of 100.0 GiB"] * 3 + ["10% of 400.0 GiB"] * 2
 

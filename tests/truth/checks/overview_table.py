@@ -18,7 +18,8 @@ from tests.truth.proxmox.metrics import HEARTBEAT, STORAGE_SIZE
 
 STORAGE = r'"(?P<storage>\w+)" on (?P<node>pve\d)'
 STORAGE_ITEM = re.compile(
-    rf"{STORAGE} (?P<percent>\d+)%(?: \((?:first recorded (?P<time>[^,)]*))?[^)]*\))?"
+    rf"{STORAGE} (?P<percent>\d+)%"
+    r"(?: \((?:first recorded (?P<time>[^,)]*)|(?P<start>at the period's start))?[^)]*\))?"
 )
 TASK = re.compile(
     r"(?P<minimum>at least )?(?P<duration>\d+ \w+(?: \d+ \w+)?)"
@@ -41,8 +42,8 @@ def check_storage_sentence(case: Case) -> Iterator[Fault]:
         for item in STORAGE_ITEM.finditer(sentence):
             stated = int(item["percent"]) / 100
             reasons = [*_check_fullness(case, item, stated, case.period)]
-            if item["time"]:
-                (time,) = case.parse_times(item["time"])
+            if item["time"] or item["start"]:
+                (time,) = case.parse_times(item["time"]) if item["time"] else [case.period.start]
                 reasons += _check_fullness(case, item, stated, Span(time, time + MINUTE))
                 earlier = Span(case.period.start, time)
                 if _find_lasting_fullness(case, item, earlier) > stated - ROUNDING:
