@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ...cluster.history.boots import fetch_next_boot
 from ...cluster.tasks.task import Task
-from ...cluster.tasks.task_lists import TaskHistory
+from ...cluster.tasks.task_lists import NO_INDEX, TaskHistory
 from ...text.formatting import format_duration, group_by, join_present
 from ...text.times import MINUTE, TimeFormatter
 from .intervals import Interval
@@ -39,9 +39,7 @@ def build_backup_series(
     tasks = history.list_node_tasks(node, *intervals[0].period, types=("vzdump",))
     later_starts = [interval.whole.start for interval in intervals[1:]]
     tasks_by_line = group_by(tasks, lambda task: bisect_right(later_starts, task.start_time))
-    # An offline node may have run on.
-    is_offline = node in history.reader.offline
-    record_start = math.inf if is_offline else history.find_start_of_record([node])
+    record_start = _find_start_of_record(history, node)
     cells = []
     figures = []
     footnote = ""
@@ -64,6 +62,13 @@ def build_backup_series(
     began = f"began {times.format(highest.task.start_time)}" if has_varied else ""
     summary = f"{node} {_format_task(highest._replace(is_complete=True), began)}"
     return Series(f"longest backup task on {node}", cells, has_varied, summary, footnote)
+
+
+def _find_start_of_record(history: TaskHistory, node: str) -> float:
+    """An offline node may have run on. The history omits the tasks from before a node joined."""
+    if node in history.reader.offline:
+        return math.inf
+    return max(history.find_start_of_record([node]), history.indexes.get(node, NO_INDEX).join_time)
 
 
 def _find_longest(history: TaskHistory, tasks: list[Task], is_complete: bool) -> Longest | None:

@@ -527,6 +527,15 @@ def test_forgotten_tasks_leave_no_data_or_a_lower_bound(week):
     assert week.read_column(forgotten) == ["no data", "at least 2 min", "30 min", "1 h"]
 
 
+def test_the_nights_before_a_node_joined_its_cluster_have_no_data(week):
+    time = at("15T12:00")
+    join = {"upid": f"UPID:pve1:{time}:clusterjoin::root@pam:", "node": "pve1", "id": ""}
+    join |= {"type": "clusterjoin", "user": "root@pam", "status": "OK"}
+    week.add_nightly_backups(10, 10, 10, 30)
+    column = week.read_column(add_task(join | {"starttime": time, "endtime": time + 20}, []))
+    assert column == ["no data", "10 min", "30 min"]
+
+
 def test_unread_tasks_leave_no_data(week):
     week.add_backup("16T01:00", 10)
     week.add_backup("17T01:00", 30)
