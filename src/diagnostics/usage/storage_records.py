@@ -2,15 +2,18 @@
 
 Each node has its own rows of a storage, and only that node serves them. pvedaemon reads them from a
 local file, so a dead mount cannot hold up the request. A storage that has been disabled or removed
-since the period is not listed, and so is left out.
+since the period is left out. A disabled one for backups is a gap, because a hook may enable it for
+each run.
 """
 
 from collections.abc import Collection
 from functools import partial
+from itertools import starmap
 from typing import NamedTuple
 
 from ...cluster.nodes.nodes import fetch_unresponsive_nodes
-from ...cluster.storage.storages import TYPES_WITHOUT_SIZE, fetch_node_storages
+from ...cluster.parsing import parse_storage
+from ...cluster.storage.storages import NODE_STORAGE, TYPES_WITHOUT_SIZE, fetch_node_storages
 from ...models import ProxmoxError, Storage
 from ...text.formatting import group_by
 from ...text.names import format_storage_names
@@ -61,6 +64,8 @@ def fetch_storage_records(reader: ClusterReader, period: Span) -> list[StorageRe
         else:
             records.append(StorageRecord(storage, response))
     _record_gaps(reader, failures)
+    if names := format_storage_names(_fetch_disabled_backup_storages(reader)):
+        reader.gaps.add(f"past usage of {names}", "disabled, or restricted to other nodes")
     return records
 
 
@@ -80,6 +85,13 @@ def _fetch_storages(reader: ClusterReader, responding: Collection[str]) -> list[
     storages.sort(key=lambda storage: (storage.storage, storage.nodes))
     groups = group_by(storages, lambda s: (s.storage, s.shared or s.nodes[0]))
     return [max(copies, key=rank) for copies in groups.values()]
+
+
+def _fetch_disabled_backup_storages(reader: ClusterReader) -> set[str]:
+    """Return the names of the storages for backups that the nodes list, but none has enabled."""
+    listed = starmap(parse_storage, reader.fetch_node_rows(NODE_STORAGE, reader.online))
+    enabled = {storage.storage for storage in fetch_node_storages(reader, reader.online)}
+    return {storage.storage for storage in listed if "backup" in storage.content} - enabled
 
 
 def _fetch_endpoint(reader: ClusterReader, storage: Storage, period: Span) -> Endpoint[Samples]:

@@ -24,7 +24,13 @@ from tests.support.replay import normalize_path, record_requests
 from tests.support.request_queues import limit_request_queues
 from tests.support.rrd import UsageEpisode, build_node_metrics, build_rrd_rows
 from tests.support.scenarios import NOW, healthy_recording
-from tests.support.tasks import TASK_LIST_PATH, add_backup_task, add_task, forget_backups
+from tests.support.tasks import (
+    TASK_LIST_PATH,
+    add_backup_job,
+    add_backup_task,
+    add_task,
+    forget_backups,
+)
 
 TITLE = "Storages, backups and IO wait over time"
 STORAGE_CAVEAT = "A peak can be missing, and writes can fail with space left."
@@ -424,6 +430,45 @@ def test_a_storage_without_rows_or_a_response_is_not_checked(week):
     assert any('storages "local", "usb" on pve2: ' in gap and "RRD error" in gap for gap in gaps)
     assert any('storage "local"' in gap and gap.endswith(" on pve3: offline") for gap in gaps)
     assert list_section(answer, TITLE) == [storage_sentence('"local" on pve1 50%')]
+
+
+def list_as_disabled(name, content, nodes=NODES):
+    """A node lists every storage that the token can see, also those that it has not enabled."""
+    row = {"type": "dir", "content": content, "enabled": 0, "active": 0, "total": 0, "used": 0}
+    return [set_row(f"/nodes/{node}/storage", "storage", name, **row) for node in nodes]
+
+
+def list_gaps_about(answer, name):
+    return [gap for gap in answer.data["not_seen"] if f'"{name}"' in gap]
+
+
+def test_a_disabled_storage_for_backups_is_not_checked(week):
+    answer = week.ask(*list_as_disabled("usb", "iso,backup"))
+    assert list_gaps_about(answer, "usb") == [
+        'past usage of storage "usb": disabled, or restricted to other nodes'
+    ]
+
+
+def test_a_disabled_storage_for_guest_disks_is_no_gap(week):
+    answer = week.ask(*list_as_disabled("local-lvm", "images,rootdir"))
+    assert list_gaps_about(answer, "local-lvm") == []
+
+
+def test_a_storage_that_the_token_cannot_see_is_no_gap(week):
+    def hide(recorded):
+        rows = ensure_response(recorded, "/cluster/resources")["data"]
+        rows[:] = [row for row in rows if row.get("storage") != "usb"]
+
+    job = add_backup_job(at("17T01:00"), storage="usb")
+    assert list_gaps_about(week.ask(job, hide), "usb") == []
+
+
+def test_a_storage_of_one_node_is_not_called_disabled(week):
+    week.add_storage("usb", nodes=["pve3"])
+    elsewhere = list_as_disabled("usb", "backup", NODES[:2])
+    assert list_gaps_about(week.ask(*elsewhere), "usb") == []
+    (gap,) = list_gaps_about(week.ask(*elsewhere, PVE3_OFFLINE), "usb")
+    assert gap.endswith(" on pve3: offline")
 
 
 def test_each_kind_has_three_columns_and_a_sentence_names_the_others(week):
