@@ -28,6 +28,7 @@ from .samples import Samples, parse_storage_samples
 
 OMITTED_TYPES = ("lvm", *TYPES_WITHOUT_SIZE)  # thick LVM may be wholly allocated
 NO_ROWS = "no data for this period"
+INACTIVE = "inactive, so only a period within the last 30 days can be read"
 
 
 class StorageRecord(NamedTuple):
@@ -45,18 +46,18 @@ def fetch_storage_records(reader: ClusterReader, period: Span) -> list[StorageRe
     """Return the records in the order of the names. A storage without one becomes a gap."""
     responding = set(reader.online) - fetch_unresponsive_nodes(reader, reader.online)
     storages = _fetch_storages(reader, responding)
+    obstacles = [_explain_obstacle(reader, storage, period, responding) for storage in storages]
     responses = reader.fetch_many(
         {
             index: _fetch_endpoint(reader, storage, period)
             for index, storage in enumerate(storages)
-            if storage.nodes[0] in responding
+            if not obstacles[index]
         }
     )
     records = []
     failures: list[tuple[Storage, ProxmoxError | str]] = []
     for index, storage in enumerate(storages):
-        silence = "offline" if storage.nodes[0] in reader.offline else "the node does not respond"
-        response = responses.get(index, silence)
+        response = responses.get(index, obstacles[index])
         if not isinstance(response, Samples):
             failures.append((storage, response))
         elif not response.starts:
@@ -94,10 +95,28 @@ def _fetch_disabled_backup_storages(reader: ClusterReader) -> set[str]:
     return {storage.storage for storage in listed if "backup" in storage.content} - enabled
 
 
+def _explain_obstacle(
+    reader: ClusterReader, storage: Storage, period: Span, responding: Collection[str]
+) -> str:
+    """Say why a storage's rows are not requested, or return "" if they are."""
+    (node,) = storage.nodes
+    if node not in responding:
+        return "offline" if node in reader.offline else "the node does not respond"
+    # A file that has not been written for a year gives an empty row for each minute of the year,
+    # which costs a worker of pvedaemon 270 MiB.
+    if storage.active is False and _fetch_timeframe(reader, node, period) == "year":
+        return INACTIVE
+    return ""
+
+
+def _fetch_timeframe(reader: ClusterReader, node: str, period: Span) -> str:
+    version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
+    return choose_timeframe(version.removeprefix("pve-manager/"), period, reader.now)
+
+
 def _fetch_endpoint(reader: ClusterReader, storage: Storage, period: Span) -> Endpoint[Samples]:
     (node,) = storage.nodes
-    version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
-    timeframe = choose_timeframe(version.removeprefix("pve-manager/"), period, reader.now)
+    timeframe = _fetch_timeframe(reader, node, period)
     return Endpoint(
         f"nodes/{node}/storage/{storage.storage}/rrddata?timeframe={timeframe}{MAXIMA}",
         NO_GAP,

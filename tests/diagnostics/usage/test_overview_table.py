@@ -322,6 +322,25 @@ def test_a_period_sends_one_request_for_each_storage_with_a_size(week, monkeypat
     assert "luns" not in text
 
 
+def test_the_year_of_an_inactive_storage_is_not_requested(week, monkeypatch):
+    week.add_storage("usb", timeframe="year")
+    urls = record_requests(monkeypatch)
+    answer = week.ask(set_storage("usb", "pve1", active=0, total=0, used=0), since="40d")
+    requests = list_storage_requests(urls)
+    assert "pve1/storage/local/rrddata?timeframe=year&cf=MAX" in requests
+    assert not any("/usb/" in request for request in requests)
+    assert (
+        'past usage of storage "usb" on pve1: inactive, so only a period within the last 30 days '
+        "can be read"
+    ) in answer.data["not_seen"]
+
+
+def test_the_last_30_days_of_an_inactive_storage_are_read(week):
+    week.add_storage("usb", between("10", "18"), timeframe="month")
+    lines = week.read(set_storage("usb", "pve1", active=0, total=0, used=0), since="30d")
+    assert '"usb" on pve1 50% (no data for ' in lines[0]
+
+
 def set_uptime(node, days):
     return set_row("/nodes", "node", node, uptime=days * DAY)
 
