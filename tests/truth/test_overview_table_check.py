@@ -65,6 +65,8 @@ def test_the_true_figures_pass(case: Case) -> None:
         ("pve1 40 min (began Tue", "pve1 10 min (began Mon"),
         ("began Tue 10:00", "began Tue 11:00"),
         ("began Tue 10:00", "began Tue 10:00, with errors"),
+        ("began Tue 10:00", "began Tue 10:00, may have ended earlier"),
+        ("| 10 min", "| 10 min (may have ended earlier)"),
         ("| 13% | 10 min", "| 1% | 10 min"),
         ("| 13% | 10 min", "| no data | 10 min"),
         ("| 1% |", "| 13% |"),

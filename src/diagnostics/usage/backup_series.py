@@ -15,11 +15,13 @@ from ...cluster.tasks.task_lists import NO_INDEX, TaskHistory
 from ...text.formatting import format_duration, group_by, join_present
 from ...text.times import MINUTE, TimeFormatter
 from .intervals import Interval
+from .samples import Samples
 from .series import NO_DATA_CELL, Cell, Series
 
 # The lines of a node whose backups varied differ by at least this factor, and by this time.
 MIN_RATIO = 1.5
 MIN_DIFFERENCE = 5 * MINUTE
+MAX_MISSING_ROWS = 2  # the newest RRD row is unfinished, and the one before may be unwritten
 NO_TASK_CELL = Cell("none on record")
 LATER_LINE_NOTE = "A backup task counts only for the line in which it began."
 
@@ -30,12 +32,20 @@ class Longest(NamedTuple):
     task: Task
     seconds: int
     is_complete: bool
+    may_have_ended_earlier: bool
 
 
 def build_backup_series(
-    history: TaskHistory, node: str, intervals: list[Interval], times: TimeFormatter
+    history: TaskHistory,
+    node: str,
+    samples: Samples | None,
+    intervals: list[Interval],
+    times: TimeFormatter,
 ) -> Series | None:
-    """Return None if the node has no task of a known duration in the period."""
+    """Return None if the node has no task of a known duration in the period.
+
+    `samples` are the node's RRD rows, or None if they were not read.
+    """
     tasks = history.list_node_tasks(node, *intervals[0].period, types=("vzdump",))
     later_starts = [interval.whole.start for interval in intervals[1:]]
     tasks_by_line = group_by(tasks, lambda task: bisect_right(later_starts, task.start_time))
@@ -46,7 +56,7 @@ def build_backup_series(
     for index, interval in enumerate(intervals):
         line_tasks = tasks_by_line.get(index, [])
         is_complete = record_start <= interval.part.start
-        if longest := _find_longest(history, line_tasks, is_complete):
+        if longest := _find_longest(history, line_tasks, samples, is_complete):
             figures.append(longest)
             cells.append(Cell(_format_task(longest), longest.seconds))
         elif line_tasks or not is_complete:
@@ -71,14 +81,30 @@ def _find_start_of_record(history: TaskHistory, node: str) -> float:
     return max(history.find_start_of_record([node]), history.indexes.get(node, NO_INDEX).join_time)
 
 
-def _find_longest(history: TaskHistory, tasks: list[Task], is_complete: bool) -> Longest | None:
-    now = int(history.reader.now)
-    figures = (
-        Longest(task, max(0, (task.end_time or now) - task.start_time), is_complete)
-        for task in tasks
-        if not _probe_died_with_node(history, task)
-    )
-    return max(figures, key=attrgetter("seconds"), default=None)
+def _find_longest(
+    history: TaskHistory, tasks: list[Task], samples: Samples | None, is_complete: bool
+) -> Longest | None:
+    def measure(task: Task) -> int:
+        return max(0, (task.end_time or int(history.reader.now)) - task.start_time)
+
+    measurable = (task for task in tasks if not _probe_died_with_node(history, task))
+    if not (task := max(measurable, key=measure, default=None)):
+        return None
+    return Longest(task, measure(task), is_complete, _may_have_ended_earlier(task, samples))
+
+
+def _may_have_ended_earlier(task: Task, samples: Samples | None) -> bool:
+    """Whether the node's rows, which pvestatd writes, are missing before a task's end.
+
+    While pvestatd is dead, a scheduled task gets its end time only when another task starts.
+    """
+    if not samples or task.is_running:
+        return False
+    end = min(task.end_time, samples.span.end)  # later rows were not parsed
+    earlier_rows = bisect_right(samples.ends, end)
+    last_row_end = samples.ends[earlier_rows - 1] if earlier_rows else samples.span.start
+    step = samples.step or samples.first_step
+    return step > 0 and end - max(task.start_time, last_row_end) > MAX_MISSING_ROWS * step
 
 
 def _probe_died_with_node(history: TaskHistory, task: Task) -> bool:
@@ -103,8 +129,12 @@ def _is_much_shorter(figure: Longest, highest: Longest) -> bool:
 def _format_task(figure: Longest, began: str = "") -> str:
     """Examples: 12 min, at least 12 min, 41 min (began Tue 01:00, with errors)."""
     task = figure.task
-    duration = f"{'' if figure.is_complete else 'at least '}{format_duration(figure.seconds)}"
+    is_minimum = not figure.is_complete and not figure.may_have_ended_earlier
+    duration = f"{'at least ' if is_minimum else ''}{format_duration(figure.seconds)}"
     remarks = join_present(
-        began, task.failed and "with errors", task.is_running and "still running"
+        began,
+        task.failed and "with errors",
+        task.is_running and "still running",
+        figure.may_have_ended_earlier and "may have ended earlier",
     )
     return f"{duration} ({remarks})" if remarks else duration

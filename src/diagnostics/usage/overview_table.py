@@ -35,7 +35,10 @@ def describe_figures_over_time(
     scale = choose_scale(period, step)
     intervals = divide_period(period, scale, step, times)
     storages = _rank(build_storage_series(reader, record, intervals, times) for record in records)
-    backups = _rank(build_backup_series(history, n, intervals, times) for n in sorted(reader.nodes))
+    backups = _rank(
+        build_backup_series(history, node, samples_by_node.get(node), intervals, times)
+        for node in sorted(reader.nodes)
+    )
     io_waits = _rank(build_io_wait_series(n, s, intervals) for n, s in samples_by_node.items())
     entries = []
     if storages:

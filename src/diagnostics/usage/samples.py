@@ -73,6 +73,7 @@ class Samples(NamedTuple):
     values: dict[Metric, Column]  # all None in the rows in which a machine was stopped
     step: int  # the duration of the coarsest row, or 0 if there are no rows
     span: Span  # the period, extended to whole rows if it is too short for their resolution
+    first_step: int = 0  # the duration of the response's first row, even if that has no data
 
     def select_span(self, span: Span) -> Samples:
         """Return the rows that lie completely within a span."""
@@ -214,7 +215,8 @@ def _select_rows(
             ends.append(end)
             selected.append(rows[index])
             step = max(step, duration)
-    return Samples(starts, ends, {}, step, period), selected
+    first_step = times[1] - times[0] if len(times) > 1 else 0
+    return Samples(starts, ends, {}, step, period, first_step), selected
 
 
 def is_too_coarse(period: Span, step: float) -> bool:

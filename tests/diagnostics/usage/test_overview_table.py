@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime
 from functools import cache
+from itertools import starmap
 from urllib.parse import parse_qsl
 
 import pytest
@@ -561,6 +562,67 @@ def test_a_task_that_was_killed_on_a_running_node_has_its_duration(week, boot):
     assert week.read(set_boot_time(at(boot) - START))[0] == backup_sentence(
         "pve1 7 h (began Wed 01:00, with errors)"
     )
+
+
+def test_a_task_that_ended_after_a_time_without_rows_may_have_ended_earlier(week):
+    week.set_io_wait("pve1", between("15T21:00", "16T09:00"))
+    week.add_nightly_backups(10, 10, 485, 10)
+    assert week.read()[0] == backup_sentence(
+        "pve1 8 h 5 min (began Wed 01:00, may have ended earlier)"
+    )
+    assert week.read_column()[1:4] == ["10 min", "10 min", "8 h 5 min (may have ended earlier)"]
+
+
+def test_a_task_that_may_have_ended_earlier_is_no_lower_bound(week):
+    week.set_io_wait("pve1", between("15T21:00", "16T09:00"))
+    week.add_backup("16T01:00", 485)
+    week.add_backup("17T01:00", 10)
+    column = week.read_column(forget_tasks_before(at("16T00:30")))
+    assert column == ["no data", "8 h 5 min (may have ended earlier)", "10 min"]
+
+
+@pytest.mark.parametrize("since", ["2026-12-15 12:00", "2026-12-16"], ids=["some rows", "no row"])
+def test_a_task_may_have_ended_earlier_if_the_period_ends_without_rows(week, since):
+    week.set_io_wait("pve1", between("15T21:00", "16T12:00"))
+    week.add_backup("16T01:00", 665)
+    lines = week.read(since=since, until="2026-12-16 09:00")
+    assert lines == [backup_sentence("pve1 11 h (may have ended earlier)")]
+
+
+@pytest.mark.parametrize(
+    "times_off",
+    [
+        [("01", "16T00:58")],
+        [("16T01:42", "18")],
+        [("01", "16T00:58"), ("16T01:42", "18")],
+    ],
+    ids=["woken", "shut down", "both"],
+)
+def test_a_host_that_runs_only_for_its_backup_gets_no_remark(week, times_off):
+    week.set_io_wait("pve1", *starmap(between, times_off))
+    week.add_backup("16T01:00", 40)
+    assert week.read() == [backup_sentence("pve1 40 min")]
+
+
+@pytest.mark.parametrize(
+    ("start", "period"),
+    [
+        ("12T15:10", {}),
+        ("17T10:02", {}),
+        ("14T23:00", {"until": "2026-12-14"}),
+    ],
+    ids=["in the first row", "in the newest row", "after the period"],
+)
+def test_a_task_that_ended_at_an_edge_of_the_period_gets_no_remark(week, start, period):
+    week.add_backup(start, 540)
+    assert week.read(**period) == [backup_sentence("pve1 9 h")]
+
+
+@pytest.mark.parametrize("response", [([], 200), (None, 500)], ids=["empty", "failed"])
+def test_a_task_gets_no_remark_if_the_nodes_rows_are_unknown(week, response):
+    week.add_backup("16T01:00", 540)
+    unread = set_response("/nodes/pve1/rrddata?timeframe=week", *response)
+    assert week.read(unread) == [backup_sentence("pve1 9 h")]
 
 
 def test_a_hung_backup_that_was_stopped_is_the_longest(monkeypatch):

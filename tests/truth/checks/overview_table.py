@@ -23,7 +23,8 @@ STORAGE_ITEM = re.compile(
 )
 TASK = re.compile(
     r"(?P<minimum>at least )?(?P<duration>\d+ \w+(?: \d+ \w+)?)"
-    r"(?: \((?:began (?P<time>[^,)]*))?(?:, )?(?P<state>with errors|still running)?\))?"
+    r"(?: \((?:began (?P<time>[^,)]*))?(?:, )?(?P<state>with errors|still running)?"
+    r"(?:, )?(?P<doubt>may have ended earlier)?\))?"
 )
 TASK_ITEM = re.compile(rf"(?P<node>pve\d) {TASK.pattern}")
 COLUMN = re.compile(
@@ -169,7 +170,10 @@ def _check_backup_cell(case: Case, node: str, cell: str, span: Span) -> Iterator
             yield "a backup task is on record"
     else:
         figure = TASK.fullmatch(cell)
-        yield from _check_task(case, figure, measurable, [] if figure["minimum"] else measurable)
+        compared = [] if figure["minimum"] else measurable
+        if figure["doubt"]:  # such a cell has no "at least", even if tasks are missing
+            compared = [task for task in measurable if task in case.list_visible_tasks(node)]
+        yield from _check_task(case, figure, measurable, compared)
 
 
 def _check_task(
@@ -190,11 +194,21 @@ def _check_task(
         abs(measure(task) - seconds) < precision
         and describe(task) == figure["state"]
         and began.touches(Span(task.span.start, task.span.start))
+        and (not figure["doubt"] or _lacks_metrics_before_end(case, task))
         for task in tasks
     ):
         yield "no backup task fits"
     if any(measure(task) >= seconds + precision for task in compared):
         yield "another backup task was longer"
+
+
+def _lacks_metrics_before_end(case: Case, task: Task) -> bool:
+    """Whether a finished task's node has a gap in the last rows that the period has of the task."""
+    step = _get_step(case)
+    end = min(task.span.end, case.period.end)
+    last_rows = Span(end - 2 * step, end)
+    gaps = [Span(s.start, s.end) for s in case.api.list_segments(task.node) if not s.values]
+    return bool(task.status) and any(map(last_rows.touches, gaps))
 
 
 def _check_io_wait(case: Case, node: str, stated: float | None, span: Span) -> Iterator[str]:
