@@ -52,6 +52,7 @@ def list_kinds(case: Case, true: str, false: str) -> set[Kind]:
 
 def test_the_true_figures_pass(case: Case) -> None:
     assert list_kinds(case, "", "") == set()
+    assert list_kinds(case, "| 10 min", "| 10 min (began 10:00)") == set()
 
 
 @pytest.mark.parametrize(
@@ -71,6 +72,7 @@ def test_the_true_figures_pass(case: Case) -> None:
         ("| 13% | 10 min", "| no data | 10 min"),
         ("| 1% |", "| 13% |"),
         ("| 10 min", "| 12 min"),
+        ("| 10 min", "| 10 min (began 10:01)"),
         ("| 10 min", "| none on record"),
         ("| 10 min", "| no data"),
         ("| none on record", "| 10 min"),

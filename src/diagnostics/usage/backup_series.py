@@ -1,11 +1,13 @@
 """Finds a node's longest backup task in each line of the overview's table, and in the period.
 
 A task belongs to the line in which it began, or to the first if it began before the period. Its
-duration is that of the whole task, including any wait for another backup.
+duration is that of the whole task, including any wait for another backup. Several jobs can share a
+column, which would read as a slowdown, so tasks that began at different times of day say when.
 """
 
 import math
 from bisect import bisect_right
+from datetime import UTC
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -13,7 +15,7 @@ from ...cluster.history.boots import fetch_next_boot
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import NO_INDEX, TaskHistory
 from ...text.formatting import format_duration, group_by, join_present
-from ...text.times import MINUTE, TimeFormatter
+from ...text.times import DAY, HOUR, MINUTE, TimeFormatter
 from .intervals import Interval
 from .samples import Samples
 from .series import NO_DATA_CELL, Cell, Series
@@ -21,6 +23,7 @@ from .series import NO_DATA_CELL, Cell, Series
 # The lines of a node whose backups varied differ by at least this factor, and by this time.
 MIN_RATIO = 1.5
 MIN_DIFFERENCE = 5 * MINUTE
+MAX_START_DELAY = 3 * MINUTE  # the scheduler looks for due jobs once a minute
 MAX_MISSING_ROWS = 2  # the newest RRD row is unfinished, and the one before may be unwritten
 NO_TASK_CELL = Cell("none on record")
 LATER_LINE_NOTE = "A backup task counts only for the line in which it began."
@@ -50,23 +53,28 @@ def build_backup_series(
     later_starts = [interval.whole.start for interval in intervals[1:]]
     tasks_by_line = group_by(tasks, lambda task: bisect_right(later_starts, task.start_time))
     record_start = _find_start_of_record(history, node)
+    are_complete = [record_start <= interval.part.start for interval in intervals]
+    longest_by_line = {
+        index: _find_longest(history, line_tasks, samples, are_complete[index])
+        for index, line_tasks in tasks_by_line.items()
+    }
+    figures = [longest for longest in longest_by_line.values() if longest]
+    if not figures:
+        return None
+    with_starts = _began_at_different_times([figure.task.start_time for figure in figures], times)
     cells = []
-    figures = []
     footnote = ""
     for index, interval in enumerate(intervals):
-        line_tasks = tasks_by_line.get(index, [])
-        is_complete = record_start <= interval.part.start
-        if longest := _find_longest(history, line_tasks, samples, is_complete):
-            figures.append(longest)
-            cells.append(Cell(_format_task(longest), longest.seconds))
-        elif line_tasks or not is_complete:
+        if longest := longest_by_line.get(index):
+            began = _describe_start(longest.task, interval, times) if with_starts else ""
+            cells.append(Cell(_format_task(longest, began), longest.seconds))
+        elif index in tasks_by_line or not are_complete[index]:
             cells.append(NO_DATA_CELL)
         else:
             cells.append(NO_TASK_CELL)
-            if any(figure.task.overlaps(*interval.part) for figure in figures):
+            earlier = (f.task for f in figures if f.task.start_time < interval.part.start)
+            if any(task.overlaps(*interval.part) for task in earlier):
                 footnote = LATER_LINE_NOTE
-    if not figures:
-        return None
     highest = max(figures, key=attrgetter("seconds"))
     has_varied = any(_is_much_shorter(figure, highest) for figure in figures)
     began = f"began {times.format(highest.task.start_time)}" if has_varied else ""
@@ -124,6 +132,22 @@ def _is_much_shorter(figure: Longest, highest: Longest) -> bool:
         and not figure.task.is_running
         and highest.seconds >= max(MIN_RATIO * figure.seconds, figure.seconds + MIN_DIFFERENCE)
     )
+
+
+def _began_at_different_times(starts: list[float], times: TimeFormatter) -> bool:
+    """A schedule can be in local time or in UTC, so the times of day must differ in both."""
+    local_starts = [times.to_local(start).replace(tzinfo=UTC).timestamp() for start in starts]
+    return all(
+        any(abs(math.remainder(start - clock[0], DAY)) > MAX_START_DELAY for start in clock)
+        for clock in (starts, local_starts)
+    )
+
+
+def _describe_start(task: Task, interval: Interval, times: TimeFormatter) -> str:
+    """Example: began 12:30. A line of up to an hour has the time of day in its label."""
+    if task.start_time < interval.whole.start:
+        return f"began {times.format_with_day(task.start_time)}"
+    return f"began {times.format_clock(task.start_time)}" if interval.whole.duration > HOUR else ""
 
 
 def _format_task(figure: Longest, began: str = "") -> str:

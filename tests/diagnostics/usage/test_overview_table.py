@@ -522,12 +522,65 @@ def test_a_task_counts_for_the_line_in_which_it_began_or_for_the_first(week):
         backup_sentence("pve1 2 h (began Tue 23:00)"),
         "Figures that varied:",
         "day | longest backup task on pve1",
-        "Sun 2026-12-13 | 45 min",
+        "Sun 2026-12-13 | 45 min (began Sat 23:30)",
         "Mon 2026-12-14 | none on record",
-        "Tue 2026-12-15 | 2 h",
+        "Tue 2026-12-15 | 2 h (began 23:00)",
         "Wed 2026-12-16 00:00 to Thu 2026-12-17 19:03 | none on record",
         "A backup task counts only for the line in which it began.",
     ]
+
+
+def test_a_task_that_began_at_midnight_did_not_run_on_the_day_before(week):
+    week.add_backup("15T00:00", 10)
+    week.add_backup("17T00:00", 30)
+    assert "A backup task counts only for the line in which it began." not in week.read()
+
+
+def test_tasks_that_began_at_different_times_of_day_say_when(week):
+    week.add_nightly_backups(20, 20, 20)
+    week.add_backup("15T12:30", 56, status="job errors")
+    assert week.read_column()[1:4] == [
+        "20 min (began 01:00)",
+        "56 min (began 12:30, with errors)",
+        "20 min (began 01:00)",
+    ]
+
+
+@pytest.mark.parametrize(
+    "starts",
+    [
+        ["14T01:00:01", "15T01:00:09", "16T01:01:30"],
+        ["13T23:59:02", "15T00:00:10", "16T23:59:04"],
+    ],
+    ids=["delayed", "delayed past midnight"],
+)
+def test_the_runs_of_one_job_do_not_say_when_they_began(week, starts):
+    for start, minutes in zip(starts, (10, 30, 30), strict=True):
+        week.add_backup(start, minutes)
+    assert [cell for cell in week.read_column() if "min" in cell] == ["10 min", "30 min", "30 min"]
+
+
+@pytest.mark.parametrize(
+    ("shift", "cell"),
+    [(HOUR, "30 min"), (0, "30 min"), (2 * HOUR, "30 min (began 04:00)")],
+    ids=["local schedule", "schedule in UTC", "another time"],
+)
+def test_the_end_of_summer_time_gives_a_job_no_other_time_of_day(week, shift, cell):
+    clock = {"timezone": "Europe/Paris", "time": NOW, "localtime": NOW + HOUR}
+    clocks = [set_response(f"/nodes/{node}/time", clock) for node in NODES]
+    summer = int(datetime(2026, 10, 23, 1, tzinfo=UTC).timestamp())
+    winter = summer + 4 * DAY + shift
+    for start, minutes in ((summer, 10), (winter, 30)):
+        week.overrides.append(add_backup_task(start, 100, endtime=start + minutes * MINUTE))
+    assert week.read_column(*clocks, since="2026-10-23", until="2026-10-27")[-1] == cell
+
+
+def test_a_line_of_an_hour_does_not_repeat_its_time(ask):
+    week = Week(ask, 9)
+    week.add_backup("17T15:00", 10)
+    week.add_backup("17T17:00", 30)
+    column = week.read_column(since="15:00", until="19:00")
+    assert column == ["10 min", "none on record", "30 min", "none on record"]
 
 
 def test_a_running_task_is_marked_and_varies_only_by_being_longer(week):
@@ -541,7 +594,7 @@ def test_a_running_task_is_marked_and_varies_only_by_being_longer(week):
     assert week.read(run_since("17T17:00"))[0] == backup_sentence(
         "pve1 2 h 3 min (began 17:00, still running)"
     )
-    assert week.read_column(run_since("17T17:00"))[-1] == "2 h 3 min (still running)"
+    assert week.read_column(run_since("17T17:00"))[-1] == "2 h 3 min (began 17:00, still running)"
 
 
 @pytest.mark.parametrize(
@@ -650,7 +703,12 @@ def test_forgotten_tasks_leave_no_data_or_a_lower_bound(week):
     forgotten = forget_tasks_before(at("15T12:00"))
     assert week.read(forgotten) == [backup_sentence("pve1 30 min")]
     week.add_backup("17T01:00", 60)
-    assert week.read_column(forgotten) == ["no data", "at least 2 min", "30 min", "1 h"]
+    assert week.read_column(forgotten) == [
+        "no data",
+        "at least 2 min (began 14:00)",
+        "30 min (began 01:00)",
+        "1 h (began 01:00)",
+    ]
 
 
 def test_the_nights_before_a_node_joined_its_cluster_have_no_data(week):

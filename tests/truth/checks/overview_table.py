@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from datetime import datetime
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind
@@ -12,7 +13,7 @@ from tests.truth.checks.usage_table import (
     parse_span,
     parse_time,
 )
-from tests.truth.cluster.history import DAY, HOUR, MINUTE, Span, Task
+from tests.truth.cluster.history import DAY, HOUR, MINUTE, ZONE, Span, Task
 from tests.truth.proxmox import rrd
 from tests.truth.proxmox.metrics import HEARTBEAT, STORAGE_SIZE
 
@@ -32,6 +33,7 @@ COLUMN = re.compile(
     r"average IO wait on (?P<io_wait>pve\d)"
 )
 PERCENT = re.compile(r"(?P<percent>\d+)%(?: \(data for only [^)]*\))?")
+CLOCK = re.compile(r"\d\d:\d\d")
 CUT = re.compile(rf"(?P<span>{SPAN}) only")
 NO_DATA, NO_TASK = "no data", "none on record"
 DIED = "unexpected status"
@@ -173,11 +175,15 @@ def _check_backup_cell(case: Case, node: str, cell: str, span: Span) -> Iterator
         compared = [] if figure["minimum"] else measurable
         if figure["doubt"]:  # such a cell has no "at least", even if tasks are missing
             compared = [task for task in measurable if task in case.list_visible_tasks(node)]
-        yield from _check_task(case, figure, measurable, compared)
+        yield from _check_task(case, figure, measurable, compared, is_cell=True)
 
 
 def _check_task(
-    case: Case, figure: re.Match[str], tasks: list[Task], compared: list[Task]
+    case: Case,
+    figure: re.Match[str],
+    tasks: list[Task],
+    compared: list[Task],
+    is_cell: bool = False,
 ) -> Iterator[str]:
     """One of the `tasks` must fit the figure, and none of the `compared` ones may be longer."""
 
@@ -187,13 +193,19 @@ def _check_task(
     def describe(task: Task) -> str | None:
         return {"": "still running", "OK": None}.get(task.status, "with errors")
 
+    def fits_start(task: Task) -> bool:
+        if not (text := figure["time"]):
+            return True
+        if is_cell and CLOCK.fullmatch(text):  # the line gives the day
+            return f"{datetime.fromtimestamp(task.span.start, ZONE):%H:%M}" == text
+        return case.parse_span(text).touches(Span(task.span.start, task.span.start))
+
     seconds = sum(parse_quantities(figure["duration"]))
     precision = DAY if seconds >= 2 * DAY else HOUR if seconds >= 10 * HOUR else MINUTE
-    began = case.parse_span(figure["time"]) if figure["time"] else Span(0)
     if not any(
         abs(measure(task) - seconds) < precision
         and describe(task) == figure["state"]
-        and began.touches(Span(task.span.start, task.span.start))
+        and fits_start(task)
         and (not figure["doubt"] or _lacks_metrics_before_end(case, task))
         for task in tasks
     ):
