@@ -23,12 +23,12 @@ class Scale(NamedTuple):
 
 
 SCALES = (
-    Scale(3 * HOUR, 10 * MINUTE, "10 minutes from"),
-    Scale(30 * HOUR, HOUR, "hour from"),
-    Scale(4 * DAY, 6 * HOUR, "6 hours from"),
+    Scale(3 * HOUR, 10 * MINUTE, "10-minute interval starting at"),
+    Scale(30 * HOUR, HOUR, "hour starting at"),
+    Scale(4 * DAY, 6 * HOUR, "6-hour interval starting at"),
     Scale(5 * WEEK, DAY, "day"),
-    Scale(35 * WEEK, WEEK, "week from"),
-    Scale(inf, 4 * WEEK, "4 weeks from"),
+    Scale(35 * WEEK, WEEK, "week starting on"),
+    Scale(inf, 4 * WEEK, "4-week interval starting on"),
 )
 
 

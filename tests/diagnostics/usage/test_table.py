@@ -176,16 +176,16 @@ def test_a_stop_that_is_too_short_for_a_row_gets_the_remark(ask):
 @pytest.mark.parametrize(
     ("since", "timeframe", "heading", "second_line"),
     [
-        ("3h", "day", "10 minutes from", "Thu 2026-12-17 16:10"),
-        ("181m", "day", "hour from", "Thu 2026-12-17 17:00"),
-        ("30h", "week", "hour from", "Wed 2026-12-16 14:00"),
-        ("31h", "week", "6 hours from", "Wed 2026-12-16 18:00"),
-        ("4d", "week", "6 hours from", "Mon 2026-12-14 00:00"),
+        ("3h", "day", "10-minute interval starting at", "Thu 2026-12-17 16:10"),
+        ("181m", "day", "hour starting at", "Thu 2026-12-17 17:00"),
+        ("30h", "week", "hour starting at", "Wed 2026-12-16 14:00"),
+        ("31h", "week", "6-hour interval starting at", "Wed 2026-12-16 18:00"),
+        ("4d", "week", "6-hour interval starting at", "Mon 2026-12-14 00:00"),
         ("97h", "week", "day", "Mon 2026-12-14"),
         ("5w", "year", "day", "Fri 2026-11-13"),
-        ("36d", "year", "week from", "Mon 2026-11-16"),
-        ("35w", "year", "week from", "Mon 2026-04-20"),
-        ("246d", "year", "4 weeks from", "Mon 2026-05-11"),
+        ("36d", "year", "week starting on", "Mon 2026-11-16"),
+        ("35w", "year", "week starting on", "Mon 2026-04-20"),
+        ("246d", "year", "4-week interval starting on", "Mon 2026-05-11"),
     ],
 )
 def test_the_period_decides_what_a_line_covers(look_up, since, timeframe, heading, second_line):
@@ -197,12 +197,12 @@ def test_the_period_decides_what_a_line_covers(look_up, since, timeframe, headin
 @pytest.mark.parametrize(
     ("version", "since", "until", "timeframe", "heading"),
     [
-        (9, "2026-12-14 09:00", "12:00", "week", "hour from"),
-        (9, "2026-10-01", "2026-10-01", "year", "6 hours from"),
-        (8, "3h", None, "day", "hour from"),
-        (8, "2026-12-14", "2026-12-14", "week", "6 hours from"),
+        (9, "2026-12-14 09:00", "12:00", "week", "hour starting at"),
+        (9, "2026-10-01", "2026-10-01", "year", "6-hour interval starting at"),
+        (8, "3h", None, "day", "hour starting at"),
+        (8, "2026-12-14", "2026-12-14", "week", "6-hour interval starting at"),
         (8, "2026-12-01", "2026-12-03", "month", "day"),
-        (8, "2026-10-01", "2026-10-28", "year", "week from"),
+        (8, "2026-10-01", "2026-10-28", "year", "week starting on"),
     ],
 )
 def test_a_line_is_never_finer_than_the_data(look_up, version, since, until, timeframe, heading):

@@ -17,12 +17,12 @@ from tests.truth.cluster.history import DAY, HOUR, MIB, MINUTE, ZONE, Guest, Spa
 from tests.truth.proxmox.metrics import HEARTBEAT
 
 SECONDS_BY_HEADING = {
-    "10 minutes from": 10 * MINUTE,
-    "hour from": HOUR,
-    "6 hours from": 6 * HOUR,
+    "10-minute interval starting at": 10 * MINUTE,
+    "hour starting at": HOUR,
+    "6-hour interval starting at": 6 * HOUR,
     "day": DAY,
-    "week from": 7 * DAY,
-    "4 weeks from": 28 * DAY,
+    "week starting on": 7 * DAY,
+    "4-week interval starting on": 28 * DAY,
 }
 HEADING = re.compile(
     rf"(?P<scale>{'|'.join(SECONDS_BY_HEADING)})"
