@@ -64,6 +64,11 @@ MORE_EXAMPLES = [
         "What are the lab machines for? Can they all be shut down?", "list_machines", {"tag": "lab"}
     ),
     Example("Since when has mail been slow?", "list_machines", {"name": "mail", "since": "7d"}),
+    Example(
+        "Saving to the NAS failed a few days ago. Was it full?",
+        "list_infrastructure",
+        {"since": "7d"},
+    ),
     Example("Which machines are there?", "list_machines", {}),
     Example("Which machines are off, and who stopped them?", "list_machines", {"status": "off"}),
     Example(

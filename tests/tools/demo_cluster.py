@@ -53,7 +53,8 @@ NOTES = {
 VM_ID_WITH_DATA_DISK = 105  # that disk is empty, and overcommits the thin pool
 DATA_DISK = "local-lvm:vm-105-disk-1,size=424G"
 DAILY_GROWTH_BY_STORAGE = {"local": 0, "local-lvm": GIB // 2, "nas": 6 * GIB}
-FULL_NAS_SECONDS = 12 * MINUTE
+NAS_COPY_SECONDS = 3 * DAY
+FULL_NAS_SECONDS = 2 * HOUR
 DISK_PRESSURE = {"pressureiosome": 34.0, "pressureiofull": 29.0}  # in percent
 
 
@@ -242,8 +243,9 @@ class DemoCluster(Cluster):
         def space(total: int, used: int) -> Row:
             return {"total": total, "avail": total - used, "volumes": {"data": {"size": used}}}
 
-        # Another client fills the NAS shortly before the night's load peak.
-        self._full_nas_end = find_latest_time_of_day(PEAK_END_HOUR, 0, self.now) - 35 * MINUTE
+        # Another client copies files to the NAS for days, until it is full one afternoon. The files
+        # are deleted before the night's backups.
+        self._nas_full_since = find_latest_time_of_day(15, 0, self.now - 2 * DAY)
         storages = self.pve.storages
         storages["local"] |= space(94 * GIB, 14 * GIB)  # the root file system
         storages["local-lvm"]["total"] = 770 * GIB
@@ -268,10 +270,11 @@ class DemoCluster(Cluster):
 
     def _measure_storage(self, name: str, used_now: int, moment: int) -> Row:
         total = self.pve.storages[name]["total"]
-        if name == "nas" and 0 <= self._full_nas_end - moment < FULL_NAS_SECONDS:
-            return {"total": total, "used": total}
-        growth_since = DAILY_GROWTH_BY_STORAGE[name] * (self.now - moment) / DAY
-        return {"total": total, "used": used_now - growth_since}
+        used = used_now - DAILY_GROWTH_BY_STORAGE[name] * (self.now - moment) / DAY
+        copy_seconds = moment - (self._nas_full_since - NAS_COPY_SECONDS)
+        if name == "nas" and 0 < copy_seconds <= NAS_COPY_SECONDS + FULL_NAS_SECONDS:
+            used += (total - used) * min(copy_seconds / NAS_COPY_SECONDS, 1)
+        return {"total": total, "used": used}
 
     def _add_history(self) -> None:
         """Add the cluster's past. The events of each node and machine are added in order."""
