@@ -23,7 +23,7 @@ def fetch_retention(reader: ClusterReader, job: BackupJobRow) -> Retention:
     storage = get_job_target(job).storage
     if retention or not storage:
         return retention
-    return _parse_retention(_fetch_storage_config(reader, storage))
+    return _parse_retention(fetch_storage_config(reader, storage))
 
 
 def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJobRow]) -> bool:
@@ -33,7 +33,7 @@ def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJob
         return False
     if all(retentions):
         return True
-    retention = _parse_retention(_fetch_storage_config(reader, storage))
+    retention = _parse_retention(fetch_storage_config(reader, storage))
     return not (reader.fetch_error(STORAGE_CONFIGS) or removes_backups(retention))
 
 
@@ -41,7 +41,7 @@ def fetch_kept_count(reader: ClusterReader, job: BackupJobRow, storage: str) -> 
     """Return how many backups of a guest a job keeps in the end, or 0 if no limit is known."""
     if protects_backups(job):
         return 0
-    retention = parse_job_retention(job) or _parse_retention(_fetch_storage_config(reader, storage))
+    retention = parse_job_retention(job) or _parse_retention(fetch_storage_config(reader, storage))
     return sum(retention.values()) if removes_backups(retention) else 0
 
 
@@ -61,7 +61,7 @@ def parse_job_retention(job: BackupJobRow) -> Retention:
     return _parse_retention(job) if parse_bool(job["remove"]) else KEEP_ALL
 
 
-def _fetch_storage_config(reader: ClusterReader, name: str) -> StorageConfig:
+def fetch_storage_config(reader: ClusterReader, name: str) -> StorageConfig:
     configs = {config.get("storage"): config for config in reader.fetch_list(STORAGE_CONFIGS)}
     return configs.get(name, {})
 

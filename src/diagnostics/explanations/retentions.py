@@ -15,6 +15,7 @@ from ...cluster.backups.backups import (
 from ...cluster.backups.retention import (
     Retention,
     fetch_retention,
+    fetch_storage_config,
     parse_job_retention,
     protects_backups,
 )
@@ -82,17 +83,17 @@ def explain_retention(
 
 def explain_setting(reader: ClusterReader, job: BackupJobRow) -> str:
     """Say what a job keeps, and whether its storage sets that. Example: keeps last 2."""
-    retention = fetch_retention(reader, job)
     storage = get_job_target(job).storage
-    if not retention:
-        is_known = job.get("dumpdir") or (storage and not reader.fetch_error(STORAGE_CONFIGS))
-        return "sets no retention" if is_known else UNREAD_STORAGE
-    rows = reader.fetch_list(CLUSTER_STORAGE)
-    storage_type = next((r.get("plugintype") for r in rows if r.get("storage") == storage), None)
-    setting = _format_retention(retention, storage_type)
-    if parse_job_retention(job):
-        return setting
-    return f"sets no retention, and the setting of storage {quote(sanitize(storage, 80))} {setting}"
+    if retention := parse_job_retention(job):
+        rows = reader.fetch_list(CLUSTER_STORAGE)
+        types = {row.get("storage"): row.get("plugintype") for row in rows}
+        return _format_retention(retention, types.get(storage))
+    if retention := fetch_retention(reader, job):
+        name = quote(sanitize(storage, 80))
+        setting = _format_retention(retention, fetch_storage_config(reader, storage).get("type"))
+        return f"sets no retention, and the setting of storage {name} {setting}"
+    is_known = job.get("dumpdir") or (storage and not reader.fetch_error(STORAGE_CONFIGS))
+    return "sets no retention" if is_known else UNREAD_STORAGE
 
 
 def format_jobs(jobs: Iterable[BackupJobRow]) -> str:
