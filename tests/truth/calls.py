@@ -40,6 +40,7 @@ CHECKS = (
     machines.check_not_yet_created,
     backups.check_backup_fields,
     backups.check_backup_sentences,
+    backups.check_slower_backups,
     backups.check_machine_tallies,
     backups.check_old_backups,
     backups.check_backup_sizes,

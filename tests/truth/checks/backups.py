@@ -1,11 +1,24 @@
 """Check what an answer says about the last backup of a machine, or the lack of one."""
 
 from collections.abc import Iterator
+from datetime import datetime
 
 from tests.truth.checks import phrases
 from tests.truth.checks.case import Case, Fault, Kind
+from tests.truth.checks.usage_table import parse_quantities
 from tests.truth.cluster.backups import ARCHIVE_MIB
-from tests.truth.cluster.history import DAY, MINUTE, ROOT, Fact, Guest, Span, Verb, format_time
+from tests.truth.cluster.history import (
+    DAY,
+    FOREVER,
+    MINUTE,
+    ROOT,
+    ZONE,
+    Fact,
+    Guest,
+    Span,
+    Verb,
+    format_time,
+)
 
 
 def _list_backups(case: Case, guest: Guest, succeeded: bool) -> list[Fact]:
@@ -86,6 +99,23 @@ def check_backup_sentences(case: Case) -> Iterator[Fault]:
                 yield from _check_backup_under_id(case, guest, case.parse_span(ended[0]), text)
             if (missed := phrases.MISSED_BACKUP.search(text)) and case.parse_span(missed[0]):
                 yield from _check_missed_backup(case, guest, case.parse_span(missed[0]), text)
+
+
+def check_slower_backups(case: Case) -> Iterator[Fault]:
+    """Check the date and both durations of each rise against the job's successful tasks."""
+    for sentence in " ".join(case.get_list("observations")).split("take longer on ")[1:]:
+        rise = phrases.SLOWER_BACKUPS.search(sentence)
+        midnight = int(datetime.fromisoformat(rise["date"]).replace(tzinfo=ZONE).timestamp())
+        day = Span(midnight, midnight + DAY)
+        node = sentence.partition(":")[0]
+        spans = [t.span for t in case.history.job.tasks if t.node == node and t.status == "OK"]
+        earlier = [span.seconds for span in spans if span.start < day.start]
+        later = [span.seconds for span in spans if span.start >= day.start]
+        since, before = (sum(parse_quantities(rise[name])) for name in ("since", "before"))
+        if not min(later, default=FOREVER) - MINUTE <= since <= max(later, default=0):
+            yield Fault(f"the tasks since then took {later} s", sentence, day)
+        if 2 * sum(seconds <= before + MINUTE for seconds in earlier) <= len(earlier):
+            yield Fault(f"the earlier tasks took {earlier} s", sentence, day)
 
 
 def _check_backup_under_id(case: Case, guest: Guest, stated: Span, text: str) -> Iterator[Fault]:

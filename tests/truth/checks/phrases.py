@@ -178,6 +178,10 @@ STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\
 MACHINE_TALLY = re.compile(
     r"(?P<good>\d+) of (?P<all>\d+) machines? (?:in the backup jobs? )?\w+ backed up[^;.]*"
 )
+SLOWER_BACKUPS = re.compile(
+    r"the successful tasks at the times of job .*?have taken about (?P<since>[\w ]+?) since "
+    r"(?P<date>[\d-]+), and usually up to (?P<before>[\w ]+?) before"
+)
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
 UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result|missed)")
@@ -240,6 +244,7 @@ READ_ELSEWHERE = (
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
     *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME, HIDDEN_TASKS, KILLS),
+    SLOWER_BACKUPS,
     r"Also running then, and destroyed since",
     r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
@@ -278,6 +283,7 @@ NO_CLAIM = (
     r"^A backup task counts only for the line in which it began$|^These varied too.*",
     r"^A backup of a stopped VM counts as running$",
     r"^this is the latest backup",
+    r"^More guests or data, a changed job, .* can cause this$|^Compare the logs of a task .*",
     r"^This count is for the whole job, not per machine$",
     r"\d+ (?:missed|not backed up yet)|^Not every .* is listed|No recent backup is known",
     r"No machine with data shows|configured, its process uses",
