@@ -41,9 +41,13 @@ def test_pipx_gets_the_name_of_a_command_as_its_python():
     assert set(re.findall(r"--python (\S+)", commands)) == {"python3.15"}
 
 
-def test_no_pipx_command_forces_an_installation():
-    """With --force, a recent pipx ignores --python, so an update to a newer Python fails."""
-    assert find_commands("pipx .*--force") == []
+def test_no_command_leads_to_the_unrelated_package_on_pypi():
+    """If nothing is new, `pipx upgrade` suggests an installation without the address."""
+    pages = "".join((ROOT / page).read_text(encoding="utf-8") for page in PAGES)
+    assert pages.count("pipx upgrade") == pages.count("Do not use `pipx upgrade`") > 0
+    installations = find_commands(r"(pipx? install|uvx|uv add|uv tool install) .*mcp-proxmox")
+    assert any("pipx install --force" in command for command in installations)
+    assert [command for command in installations if "git+ADDRESS" not in command] == []
 
 
 @pytest.mark.parametrize("has_python", [True, False])
