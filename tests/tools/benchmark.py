@@ -51,6 +51,7 @@ CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (  # nodes, machi
 SLOW_CALL_ROUNDS = 9
 GROWTH_ROUNDS = 3
 PERIOD_CLUSTERS = ((1, 25, 4), (1, 25, 40), (16, 400, 40), (16, 400, 400))  # the last: storages
+CHANGING_CLUSTERS = ((1, 40, 1), (1, 400, 10), (16, 400, 1), (16, 4_000, 10))  # the last: job pairs
 DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
@@ -290,6 +291,26 @@ def measure_periods(checkouts: list[Path]) -> None:
             )
 
 
+def measure_changes(checkouts: list[Path]) -> None:
+    """Print the cost of an overview in which all the checks for slow changes have work to do."""
+    for nodes, machines, changes in CHANGING_CLUSTERS:
+        label = f"{nodes} nodes, {machines:,} machines, {2 * changes} jobs"
+        options = {"with_rrd": True, "changes": changes}
+        with serve_in_subprocess(nodes, machines, LATENCY, **options) as environ:
+            runs = [partial(measure_overviews, checkout, environ) for checkout in checkouts]
+            print_figures(label, runs, SLOW_CALL_ROUNDS)
+
+
+def measure_overviews(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
+    """Return the CPU time of a new server's first overview, and the average of the next ones."""
+    with start_server(checkout, environ) as server:
+        server.request("tools/list")
+        time.sleep(FIRST_CALL_PAUSE)
+        first, *later = (measure_call(server, "list_infrastructure") for _ in range(6))
+    repeated = statistics.fmean(call["CPU time"] for call in later)
+    return {"first CPU": first["CPU time"], "later CPU": repeated}
+
+
 def measure_slow_calls(checkouts: list[Path]) -> None:
     """Print the duration and peak server memory of tool calls on a cluster with RRD data."""
     for nodes, machines, tool, arguments in SLOW_CALL_CASES:
@@ -326,6 +347,7 @@ def main() -> None:
     parser.add_argument("--start", action="store_true", help="measure only the start")
     parser.add_argument("--growth", action="store_true", help="measure only how the cost grows")
     parser.add_argument("--periods", action="store_true", help="measure only a period's overview")
+    parser.add_argument("--changes", action="store_true", help="measure only the slow changes")
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
@@ -340,6 +362,9 @@ def main() -> None:
     if options.periods:
         measure_periods(checkouts)
         return
+    if options.changes:
+        measure_changes(checkouts)
+        return
     measure_headline_times(checkouts)
     if options.headline:
         return
@@ -352,6 +377,7 @@ def main() -> None:
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)
     measure_periods(checkouts)
+    measure_changes(checkouts)
     measure_growth(checkouts)
 
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
-from itertools import cycle
+from itertools import cycle, product
 from typing import Any
 
 from aiohttp import web
@@ -30,6 +30,7 @@ KEEP_ALIVE_TIMEOUT = 5  # seconds after which pveproxy closes an idle connection
 TASKS_PER_NODE = 1_200
 RECENT_TASKS_PER_NODE = 25  # also listed by cluster/tasks
 TASK_INTERVAL = 900  # seconds
+BACKUP_NIGHTS = 30
 NODE_UPTIME = 100 * DAY  # a boot among the tasks would look like a crash: none of them is a stopall
 TASK_TYPES = (
     "vzdump",
@@ -129,6 +130,29 @@ def build_job_responses(count: int, machines: int) -> dict[str, Any]:
     return {"/cluster/backup": jobs, "/cluster/jobs/schedule-analyze": runs}
 
 
+def build_conflicting_job_responses(pairs: int, machines: int) -> dict[str, Any]:
+    """Return the responses, by path, for pairs of jobs of which one prunes the other's backups."""
+    responses = build_job_responses(pairs, machines)
+    responses["/cluster/backup"] = [
+        job | {"id": f"{job['id']}-{kept}", "prune-backups": {"keep-daily": kept}}
+        for job in responses["/cluster/backup"]
+        for kept in (2, 30)
+    ]
+    return responses
+
+
+@cache
+def add_long_backups(task_list: str, node: str, count: int) -> str:
+    """Add `count` backups at the jobs' time of each night, which have begun to take longer."""
+    rows = json.loads(task_list)
+    for night, number in product(range(1, BACKUP_NIGHTS), range(count)):
+        started = LAST_BACKUP - night * DAY - number * DAY // count
+        upid = f"UPID:{node}:{night:08X}:{number:08X}:{started:08X}:vzdump::root@pam:"
+        times = {"starttime": started, "endtime": started + (1500 if night < 5 else 660)}
+        rows.append(rows[0] | times | {"upid": upid})
+    return json.dumps(sorted(rows, key=lambda row: -row["endtime"]))
+
+
 def build_ha_responses(vm_ids_by_node: dict[str, tuple[int, ...]]) -> dict[str, Any]:
     """Return the responses, by path, for one HA rule per node."""
     rules = [
@@ -201,6 +225,7 @@ def build_cluster(
     storages: int = 0,
     jobs: int = 0,
     ha: str = "",
+    changes: int = 0,
 ) -> Cluster:
     """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
@@ -210,6 +235,7 @@ def build_cluster(
     `storages` is the number of growing storages, which are spread over the nodes.
     `jobs` is the number of backup jobs that start together.
     `ha` lets HA manage all machines, in one of the HA_STATES.
+    `changes` is a number of pairs of conflicting backup jobs, and of long backups per node and day.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -244,6 +270,7 @@ def build_cluster(
     responses |= build_storage_responses(storages, list(pve.nodes)) if storages else {}
     responses |= build_job_responses(jobs, machines) if jobs else {}
     responses |= build_ha_responses(vm_ids_by_node) if ha == "one rule per node" else {}
+    responses |= build_conflicting_job_responses(changes, machines) if changes else {}
     if ha:
         for guest in (*pve.vms, *pve.cts):
             guest.ha_state = "started" if guest.status == "running" else "stopped"
@@ -269,6 +296,7 @@ def build_cluster(
             node, limit = rest[0], int(request.query.get("limit", 50))
             type_filter = request.query.get("typefilter")
             data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node], backups)
+            data = add_long_backups(data, node, changes) if changes else data
         elif top == "nodes" and rest[1:] == ["status"]:
             data = json.dumps(build_node_status(cluster.node_usage(rest[0])))
         elif top == "nodes" and rest[-1:] == ["log"]:
