@@ -111,7 +111,8 @@ def _group_machines_by_shared_jobs(
 
 def _fetch_policy(reader: ClusterReader, job: BackupJobRow) -> Policy:
     """Return a policy without a retention if the retention or the schedule is unknown."""
-    runs = next(filter(None, map(reader.fetch_list, build_schedule_endpoints(job))), [])
+    listed = next(filter(None, map(reader.fetch_list, build_schedule_endpoints(job))), [])
+    runs = sorted(set(filter(None, listed)))
     if len(runs) < 2:
         return Policy({}, math.inf)
     interval = math.inf if protects_backups(job) else _compute_interval(runs)

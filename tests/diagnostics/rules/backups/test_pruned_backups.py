@@ -107,6 +107,13 @@ QUIET_STATES = {
     ),
     "A's schedule is unknown": (*add_jobs(), set_response(SCHEDULE_PATH.format("21:00"), [])),
     "B's schedule is unknown": (*add_jobs(), set_response(SCHEDULE_PATH.format("20:30"), [])),
+    **{
+        f"B's schedule has {problem}": (
+            *add_jobs(),
+            set_response(SCHEDULE_PATH.format("20:30"), [{"timestamp": LAST_NIGHT}, row]),
+        )
+        for problem, row in (("a row without a time", {}), ("one time", {"timestamp": LAST_NIGHT}))
+    },
     "only the Backup Server prunes": (
         *add_jobs(keep(), keep()),
         set_storage_options(type="pbs", **{"prune-backups": "keep-all=1"}),
