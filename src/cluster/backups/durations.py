@@ -65,14 +65,14 @@ def _list_timed_backups(index: NodeTaskIndex, since: float) -> list[Task]:
     """Return the successful backups whose duration is their own, oldest first.
 
     A backup waits for any other on its node. While pvestatd is stopped, a scheduled task gets its
-    end time only when the next task starts (`active_workers` in RESTEnvironment.pm).
+    end time only when another task starts or ends (`active_workers` in RESTEnvironment.pm).
     """
     backups = (task for task in chain.from_iterable(index.tasks.values()) if task.type == "vzdump")
     timed = []
     busy_until: float = 0
     for task in sorted(backups, key=attrgetter("start_time")):
         may_have_waited = task.start_time <= busy_until
-        may_have_late_end = not index.start_times.isdisjoint((task.end_time, task.end_time - 1))
+        may_have_late_end = not index.update_times.isdisjoint((task.end_time, task.end_time - 1))
         if (
             task.succeeded
             and task.start_time > since

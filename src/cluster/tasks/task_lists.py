@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from copy import copy
 from functools import cached_property, wraps
@@ -46,14 +47,15 @@ class NodeTaskIndex(NamedTuple):
         complete_since: The end time of the oldest task, or 0 if the node has discarded no tasks.
         failed_ids: The `vm_id` of each failed task.
         join_time: When the node joined the cluster. Older tasks belong to other machines.
-        start_times: When each task began, including the consoles that `tasks` omits.
+        update_times: When a task began, or several tasks ended. The consoles that `tasks` omits
+            count too.
     """
 
     tasks: dict[int | None, list[Task]]
     complete_since: int = 0
     failed_ids: frozenset[int | None] = frozenset()
     join_time: int = 0
-    start_times: frozenset[int | None] = frozenset()
+    update_times: frozenset[int | None] = frozenset()
 
 
 NO_INDEX = NodeTaskIndex({})
@@ -74,8 +76,10 @@ def parse_task_index(data: object) -> NodeTaskIndex:
     failed = frozenset(task.vm_id for task in tasks if task.failed)
     joins = (task.start_time for task in tasks if task.type == "clusterjoin" and task.succeeded)
     start_times = frozenset(parse_int(row.get("starttime")) for row in rows)
+    end_counts = Counter(parse_int(row.get("endtime")) for row in rows)
+    update_times = start_times | {time for time, count in end_counts.items() if count > 1}
     by_vm_id = group_by(tasks, attrgetter("vm_id"))
-    return NodeTaskIndex(by_vm_id, since, failed, next(joins, 0), start_times)
+    return NodeTaskIndex(by_vm_id, since, failed, next(joins, 0), update_times)
 
 
 # All running tasks, and the last 25 finished tasks of each node, including offline nodes.

@@ -104,7 +104,7 @@ def _find_longest(
 def _may_have_ended_earlier(task: Task, samples: Samples | None) -> bool:
     """Whether the node's rows, which pvestatd writes, are missing before a task's end.
 
-    While pvestatd is dead, a scheduled task gets its end time only when another task starts.
+    While pvestatd is dead, a scheduled task gets its end time only when another starts or ends.
     """
     if not samples or task.is_running:
         return False

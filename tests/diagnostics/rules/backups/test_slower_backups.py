@@ -29,10 +29,10 @@ def add_runs(durations, last=LAST_NIGHT, every=DAY, **options):
     ]
 
 
-def add_console(start_time):
+def add_console(start_time, seconds=30):
     row = {"upid": f"UPID:pve1:{start_time}:vncshell::root@pam:", "node": "pve1", "id": ""}
     row |= {"type": "vncshell", "user": "root@pam", "status": "OK"}
-    return add_task(row | {"starttime": start_time, "endtime": start_time + 30}, [])
+    return add_task(row | {"starttime": start_time, "endtime": start_time + seconds}, [])
 
 
 @pytest.fixture
@@ -127,6 +127,11 @@ QUIET_STATES = {
         ]
         for delay in (0, 1)
     },
+    "they ended together with a console": [
+        *EARLIER_RUNS,
+        *add_runs([90] * 3),
+        *(add_console(start + 10 * MINUTE, 80 * MINUTE) for start in LAST_STARTS),
+    ],
 }
 
 
