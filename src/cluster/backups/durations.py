@@ -46,19 +46,22 @@ def fetch_duration_rises(history: TaskHistory, jobs: list[BackupJob]) -> Iterato
     """Yield the last rise of each job on each node, if it is recent and has lasted until now."""
     times = history.reader.fetch_time_formatter()
     job_by_id = {job.row["id"]: job for job in jobs if job.due_times}
-    for _, index in sorted(history.indexes.items()) if job_by_id else ():
-        tasks = _list_timed_backups(index, times.now - MAX_TASK_AGE)
-        if not any(_get_duration(task) >= MIN_DIFFERENCE for task in tasks):
-            continue  # which saves matching the tasks to the jobs
-        job_id_by_task = fetch_job_id_by_task(history)
-        runs_by_job = defaultdict(list)
-        for task in tasks:
-            if job := job_by_id.get(job_id_by_task.get(task, "")):
-                runs_by_job[job].append(task)
-        for job, runs in runs_by_job.items():
-            is_current = runs[-1].start_time >= min(sorted(job.due_times)[-2:])
-            if is_current and (rise := _find_last_rise(job, runs, times)):
-                yield rise
+    tasks = [
+        task
+        for _, index in sorted(history.indexes.items())
+        for task in _list_timed_backups(index, times.now - MAX_TASK_AGE)
+    ]
+    if not (job_by_id and any(_get_duration(task) >= MIN_DIFFERENCE for task in tasks)):
+        return  # which saves matching the tasks to the jobs
+    job_id_by_task = fetch_job_id_by_task(history)
+    runs_by_job_and_node = defaultdict(list)
+    for task in tasks:
+        if job := job_by_id.get(job_id_by_task.get(task, "")):
+            runs_by_job_and_node[job, task.node].append(task)
+    for (job, _), runs in runs_by_job_and_node.items():
+        is_current = runs[-1].start_time >= min(sorted(job.due_times)[-2:])
+        if is_current and (rise := _find_last_rise(job, runs, times)):
+            yield rise
 
 
 def _list_timed_backups(index: NodeTaskIndex, since: float) -> list[Task]:

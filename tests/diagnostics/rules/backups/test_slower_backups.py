@@ -1,7 +1,10 @@
 """Test the observation that a job's backups have begun to take longer."""
 
+from unittest.mock import Mock
+
 import pytest
 
+from src.cluster.backups.runs import fetch_job_id_by_task
 from tests.support.backup_nights import (
     LAST_NIGHT,
     NIGHTLY_JOB,
@@ -156,3 +159,13 @@ def test_a_lookup_has_no_such_observation(monkeypatch):
     state = NIGHTLY_JOB, *add_runs(RISE)
     answer = call_this_morning(monkeypatch, *state, tool="list_machines", name="100")
     assert "take longer" not in answer.text
+
+
+def test_the_clusters_tasks_are_not_matched_to_the_jobs_again_for_each_node(
+    find_observation, monkeypatch
+):
+    match_tasks = Mock(wraps=fetch_job_id_by_task)
+    monkeypatch.setattr("src.cluster.backups.durations.fetch_job_id_by_task", match_tasks)
+    observation = find_observation(*add_runs(RISE), *add_runs(RISE, node="pve2"))
+    assert observation.count("take longer") == 2
+    assert match_tasks.call_count == 1
