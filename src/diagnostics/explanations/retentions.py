@@ -62,10 +62,13 @@ def explain_retention(
     pruning = []
     counted = []  # keep-last counts the backups of all jobs, except protected ones
     for other in others:
-        may_prune_more = _may_prune_more(fetch_retention(reader, other), retention)
-        if may_prune_more or probe_overrides(reader, other, job):
+        other_retention = fetch_retention(reader, other)
+        keeps_less = _may_prune_more(other_retention, retention)
+        may_prune = keeps_less or probe_overrides(reader, other, job)
+        if may_prune:
             pruning.append(other)
-        elif "last" in retention and not protects_backups(other):
+        is_known_to_prune = may_prune and other_retention
+        if "last" in retention and not (is_known_to_prune or protects_backups(other)):
             counted.append(other)
     if counted:
         verb = "count" if _have_same_target(job, counted) else "may count"

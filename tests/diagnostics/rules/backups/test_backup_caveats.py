@@ -215,6 +215,15 @@ def test_keep_last_counts_the_backups_of_the_other_job(call, nightly):
     assert 'keeps last 4, but the backups of job "nightly" count towards that too.' in text
 
 
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
+def test_keep_last_counts_the_backups_of_a_job_whose_retention_is_unknown(call, arguments):
+    text = call(*add_jobs({"prune-backups": None}, KEEP_FOUR), **arguments).text
+    assert (
+        'keeps last 4, but the backups of job "nightly" count towards that too, and job "nightly" '
+        "may prune the same backups by another retention."
+    ) in text
+
+
 @pytest.mark.parametrize(
     "nightly", [{"storage": "usb"}, {"vmid": "102"}, {"protected": 1}], ids=str
 )
