@@ -135,9 +135,27 @@ def _overrides(pruner: Policy, keeper: Policy) -> bool:
         keeper = keeper._replace(retention=ASSUMED_RETENTION)
     # The keeper prunes too, so the pruner may never find more archives than it keeps.
     added = keeper.interval / min(_compute_steps(pruner.retention, pruner.interval).values())
-    most_archives = sum(keeper.retention.values()) + added
-    finds_too_many = sum(pruner.retention.values()) <= most_archives - MIN_COUNT_DIFFERENCE
+    surplus = sum(pruner.retention.values()) - sum(keeper.retention.values())
+    used = math.ceil(_estimate_used_counts(pruner, keeper.interval))
+    finds_too_many = surplus <= min(added - MIN_COUNT_DIFFERENCE, used)
     return finds_too_many and _shortens_history(pruner, keeper)
+
+
+def _estimate_used_counts(policy: Policy, seconds: float) -> float:
+    """Return how many of a retention's counts the job's backups of a period use up.
+
+    Each option counts at its own step, in the time that the finer options have left.
+    """
+    steps = _compute_steps(policy.retention, policy.interval)
+    *finer_units, unit = sorted(steps, key=lambda unit: steps[unit])
+    used = 0
+    for finer_unit in finer_units:
+        count, step = policy.retention[finer_unit], steps[finer_unit]
+        if seconds <= count * step:
+            return used + seconds / step
+        used += count
+        seconds -= count * step
+    return used + seconds / steps[unit]
 
 
 def _is_too_short(keeper: Policy, pruner: Policy) -> bool:

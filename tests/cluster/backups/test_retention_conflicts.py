@@ -155,3 +155,18 @@ def test_a_conflict_at_the_limit_does_not_depend_on_the_date(schedule, month):
     for day in range(1, 8):
         start = datetime(2026, month, day, tzinfo=ZoneInfo("Europe/Paris"))
         assert len(fetch_conflicts(keeper, pruner, start=start)) == 1
+
+
+@pytest.mark.parametrize(("daily", "is_conflict"), [(3, True), (14, False)])
+def test_frequent_backups_use_up_only_one_daily_count_a_day(daily, is_conflict):
+    keeper = Job("weekly", timedelta(hours=1), {"monthly": 3})
+    pruner = Job("every four hours", timedelta(hours=2), {"last": 6, "daily": daily})
+    *_, archives = simulate([keeper, pruner], 100).values()
+    assert (archives[0].month > 2) is is_conflict
+    assert any(c.pruner.id == 1 for c in fetch_conflicts(keeper, pruner)) is is_conflict
+
+
+def test_a_nightly_job_with_weekly_counts_prunes_a_monthly_jobs_backups():
+    keeper = Job("monthly", timedelta(hours=1), {"monthly": 4})
+    pruner = Job("nightly", timedelta(hours=2), {"daily": 5, "weekly": 6})
+    assert any(conflict.pruner.id == 1 for conflict in fetch_conflicts(keeper, pruner))
