@@ -133,12 +133,18 @@ def _overrides(pruner: Policy, keeper: Policy) -> bool:
         return False
     if not removes_backups(keeper.retention):
         keeper = keeper._replace(retention=ASSUMED_RETENTION)
-    # The keeper prunes too, so the pruner may never find more archives than it keeps.
-    added = keeper.interval / min(_compute_steps(pruner.retention, pruner.interval).values())
-    surplus = sum(pruner.retention.values()) - sum(keeper.retention.values())
-    used = math.ceil(_estimate_used_counts(pruner, keeper.interval))
-    finds_too_many = surplus <= min(added - MIN_COUNT_DIFFERENCE, used)
-    return finds_too_many and _shortens_history(pruner, keeper)
+    return _finds_too_many(pruner, keeper) and _shortens_history(pruner, keeper)
+
+
+def _finds_too_many(pruner: Policy, keeper: Policy) -> bool:
+    """Whether the pruner ever finds more archives than it keeps, although the keeper prunes too.
+
+    The pruner must use up its extra counts with its own backups, between two runs of the keeper.
+    """
+    extra_counts = sum(pruner.retention.values()) - sum(keeper.retention.values())
+    runs = keeper.interval / pruner.interval
+    used_counts = math.ceil(_estimate_used_counts(pruner, keeper.interval))
+    return extra_counts <= min(runs - MIN_COUNT_DIFFERENCE, used_counts)
 
 
 def _estimate_used_counts(policy: Policy, seconds: float) -> float:
