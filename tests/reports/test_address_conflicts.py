@@ -402,6 +402,19 @@ def test_the_address_of_an_internal_interface_is_neither_shown_nor_a_conflict(as
     assert "172.16.0.2" not in ask(*state, tool="list_machines", name="web1").text
 
 
+@pytest.mark.parametrize("address", ["192.0.0.1", "192.0.0.7"])
+def test_an_address_of_464xlat_on_the_device_itself_is_neither_shown_nor_a_conflict(ask, address):
+    state = *set_reporting_vm(100, address, "fd00::1"), *set_reporting_vm(102, address, "fd00::2")
+    text = ask(*state, tool="list_machines", name="web1").text
+    assert address not in text
+    assert "fd00::1" in text
+
+
+def test_the_first_address_after_those_of_464xlat_can_conflict(ask):
+    state = *set_reporting_vm(100, "192.0.0.8"), *set_reporting_vm(102, "192.0.0.8")
+    assert list_conflicts(ask(*state, tool="list_machines", name="web1"))
+
+
 def test_a_guest_is_found_by_its_unique_warp_address(ask):
     tunnel = build_interface("CloudflareWARP", "100.96.0.5")
     state = set_reporting_vm(100, "10.0.0.53", others=[tunnel])

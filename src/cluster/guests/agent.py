@@ -6,6 +6,7 @@ drive letter or mount point are ignored.
 
 import re
 from collections.abc import Iterable
+from ipaddress import ip_address, ip_network
 
 from ...models import FileSystem, Machine, ProxmoxError
 from ...text.sanitize import quote, sanitize
@@ -29,6 +30,8 @@ INTERNAL_INTERFACE_PATTERN = re.compile(
     r"docker|podman|hassio|br-[0-9a-f]{12}$|virbr|lxc|lxd|incus|pterodactyl|clat|wgcf"
     r"|cilium|cni|flannel|kube|nodelocaldns|tunl|vxlan\.calico|vEthernet \((WSL|Default Switch)"
 )
+# Every host that uses 464XLAT takes an address from this range (RFC 7335), on any interface.
+INTERNAL_NETWORK = ip_network("192.0.0.0/29")
 # WARP's own client can instead have a unique address, at which an organisation's devices reach it.
 WARP_INTERFACE, SHARED_WARP_ADDRESS = "CloudflareWARP", "172.16.0.2"
 VLAN_INTERFACE_PATTERN = re.compile(r"\.\d|vlan", re.IGNORECASE)  # Examples: eth0.20, vlan20
@@ -171,7 +174,7 @@ def parse_addresses(interfaces: object) -> MacsByAddress:
 def _parse_interface_addresses(interface: Row) -> list[str]:
     values = [row.get("ip-address") for row in _parse_agent_rows(interface.get("ip-addresses"))]
     addresses = map(parse_ip, values or (interface.get("inet"), interface.get("inet6")))
-    return list(filter(None, addresses))
+    return [ip for ip in addresses if ip and ip_address(ip) not in INTERNAL_NETWORK]
 
 
 def _parse_agent_rows(data: object) -> list[Row]:
