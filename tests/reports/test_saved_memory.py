@@ -169,6 +169,27 @@ def test_memory_that_may_be_in_use_is_not_to_be_discarded(ask, state, kind):
     assert "vmstate" not in ask(*NOT_LEFT_OVER[state], **LISTS[kind]).text
 
 
+NO_SYS_AUDIT = set_response("/access/permissions", {"/vms": {"VM.Audit": 1, "VM.PowerMgmt": 1}})
+UNREAD_PRIVILEGES = set_response("/access/permissions", None, 596)
+
+
+def add_own_start(vm_id, status):
+    return add_task_at(NOW - START - 600, "qmstart", vm_id, "mcp@pve!mcp-token", status=status)
+
+
+@pytest.mark.parametrize("kind", LISTS)
+@pytest.mark.parametrize("privileges", [NO_SYS_AUDIT, UNREAD_PRIVILEGES], ids=["few", "unread"])
+def test_a_token_that_may_miss_a_hibernation_is_not_told_to_discard_memory(ask, privileges, kind):
+    state = *RUNS_WITH_LOCK, *HIDDEN_TASKS, add_own_start(102, "OK"), privileges
+    assert "vmstate" not in ask(*state, **LISTS[kind]).text
+
+
+@pytest.mark.parametrize("kind", LISTS)
+def test_a_token_that_sees_only_its_own_tasks_is_warned_after_its_failed_resume(ask, kind):
+    state = *RUNS_WITH_LOCK, *HIDDEN_TASKS, add_own_start(100, STORAGE_LOCK_ERROR), NO_SYS_AUDIT
+    assert "qm set 100 --delete vmstate" in ask(*state, **LISTS[kind]).text
+
+
 def test_a_vm_in_prelaunch_may_not_boot_when_resumed(ask):
     text = ask(set_machine("qemu/100", status="prelaunch")).text
     assert "It boots when resumed, unless the saved memory of a hibernation has failed" in text

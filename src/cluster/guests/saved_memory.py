@@ -12,6 +12,8 @@ from collections.abc import Iterable
 from operator import attrgetter
 
 from ...models import Machine
+from ...transport.endpoints import PERMISSIONS
+from ...transport.permissions import has_privilege
 from ...transport.values import Row
 from ..history.lifetimes import LIFECYCLE_TYPES, get_lifetime
 from ..tasks.task import Task
@@ -49,7 +51,7 @@ def has_failed_resume(tasks: Iterable[Task]) -> bool:
     return bool(last and last.failed)
 
 
-def runs_with_leftover_memory(history: TaskHistory, vm: Machine) -> bool:
+def probe_leftover_memory(history: TaskHistory, vm: Machine) -> bool:
     """Whether a VM runs with the lock of a hibernation, after a failed or forgotten resume.
 
     The status can be minutes old, and the memory of a VM that has gone off since may be current.
@@ -59,7 +61,8 @@ def runs_with_leftover_memory(history: TaskHistory, vm: Machine) -> bool:
     uptime = vm.uptime or 0
     if last := _find_last_attempt(get_lifetime(history, vm).tasks):
         return last.failed and uptime > last.end_time - last.start_time  # QEMU outlived the task
-    may_miss_hibernation = not vm.live and vm.node not in history.indexes
+    sees_all_tasks = has_privilege(history.reader.fetch_dict(PERMISSIONS), "/", "Sys.Audit")
+    may_miss_hibernation = not sees_all_tasks or (not vm.live and vm.node not in history.indexes)
     may_miss_resume = uptime <= MAX_UPTIME_LAG
     return not (may_miss_hibernation or may_miss_resume)
 

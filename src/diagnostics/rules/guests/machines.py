@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
 from ....cluster.guests.machines import CREATION_LOCKS
-from ....cluster.guests.saved_memory import runs_with_leftover_memory
+from ....cluster.guests.saved_memory import probe_leftover_memory
 from ....cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ....cluster.tasks.task_lists import CLUSTER_TASKS
 from ....models import BROKEN, FULL, FileSystem, Machine
@@ -137,7 +137,7 @@ def check_leftover_memory(context: RuleContext) -> Iterator[Finding]:
     """Report the running VMs whose resume has left their saved memory behind."""
     history = context.fetch_history()
     for vm in context.fetch_machines():
-        if runs_with_leftover_memory(history, vm):
+        if probe_leftover_memory(history, vm):
             yield Finding(Severity.WARNING, describe_leftover_memory(vm))
 
 
@@ -181,6 +181,6 @@ RULES = (
     Rule("machines", Topic.MACHINE, check_root_disk_usage),
     Rule("machines", Topic.STATUS, check_orphaned_machines),
     Rule("machines", Topic.STATUS, check_stale_locks, (CLUSTER_TASKS,)),
-    Rule("machines", Topic.STATUS, check_leftover_memory, (CLUSTER_TASKS,)),
+    Rule("machines", Topic.STATUS, check_leftover_memory, (CLUSTER_TASKS, PERMISSIONS)),
     Rule("machines", Topic.STATUS, check_migrated_copies, (CLUSTER_TASKS,)),
 )
