@@ -56,6 +56,33 @@ def test_an_unused_disk_may_have_to_be_attached_first(look_up, disk):
     assert f"{NOTE} {ATTACH} {RESTART}" in answer.data["notes"]
 
 
+ONLY_UNUSED_DISK = {"scsi0": None, "unused0": UNUSED_DISK}
+WITHOUT_ORDER = {"blank": " ", "legacy": "cdn", "missing": None}
+
+
+@pytest.mark.parametrize("boot", WITHOUT_ORDER)
+def test_a_vm_whose_only_disk_is_unused_gets_the_note_without_an_order(look_up, boot):
+    answer = look_up(set_config(boot=WITHOUT_ORDER[boot], **ONLY_UNUSED_DISK))
+    assert f"{NOTE} {ATTACH} {RESTART}" in answer.data["notes"]
+
+
+QUIET_OPTIONS_WITHOUT_ORDER = {
+    "no disk at all": {"unused0": None},
+    "an attached disk": {"scsi0": DISK},
+    "an ISO": {"ide2": "local:iso/debian.iso,media=cdrom"},
+    "a passed-through disk": {"scsi1": PASSED_THROUGH_DISK},
+    "a USB device": {"usb0": "host=0781:5583"},
+    "a PCI device": {"hostpci0": "0000:01:00.0"},
+    "args": {"args": "-kernel /var/lib/vz/vmlinuz"},
+}
+
+
+@pytest.mark.parametrize("state", QUIET_OPTIONS_WITHOUT_ORDER)
+def test_without_an_order_any_device_may_be_the_one_to_boot_from(look_up, state):
+    options = ONLY_UNUSED_DISK | QUIET_OPTIONS_WITHOUT_ORDER[state]
+    assert "boot order" not in look_up(set_config(boot=None, **options)).text
+
+
 WITHOUT_BOOT_DISK = {
     "only the network": {"boot": "order=net0"},
     "a cloud-init drive": {"ide2": "local-lvm:vm-100-cloudinit,media=cdrom"},
@@ -103,15 +130,24 @@ def test_a_vm_that_may_boot_as_intended_gets_no_note(look_up, state):
     assert "boot order" not in look_up(set_config(**QUIET_OPTIONS[state])).text
 
 
-def test_a_template_gets_no_note(look_up):
+OPTIONS_WITH_NOTE = {
+    "an attached disk": {},
+    "an unused disk": ONLY_UNUSED_DISK,
+    "an unused disk and no order": ONLY_UNUSED_DISK | {"boot": None},
+}
+
+
+@pytest.mark.parametrize("state", OPTIONS_WITH_NOTE)
+def test_a_template_gets_no_note(look_up, state):
     template = set_machine("qemu/100", status="stopped", template=1)
-    assert "boot order" not in look_up(template, set_config("/nodes/pve1/qemu/100/config")).text
+    config = set_config("/nodes/pve1/qemu/100/config", **OPTIONS_WITH_NOTE[state])
+    assert "boot order" not in look_up(template, config).text
 
 
-@pytest.mark.parametrize("disks", [{}, {"scsi0": None, "unused0": UNUSED_DISK}], ids=str)
-def test_a_vm_that_reports_an_address_gets_no_note(look_up, disks):
+@pytest.mark.parametrize("state", OPTIONS_WITH_NOTE)
+def test_a_vm_that_reports_an_address_gets_no_note(look_up, state):
     agent = set_guest_agent_data(100, [ETHERNET])
-    assert "boot order" not in look_up(set_config(**disks), agent).text
+    assert "boot order" not in look_up(set_config(**OPTIONS_WITH_NOTE[state]), agent).text
 
 
 def test_a_list_without_details_has_no_note(look_up):

@@ -17,8 +17,9 @@ def lacks_disk_in_boot_order(config: Row, resources: list[Resource]) -> bool:
     An unused disk counts, because an import leaves the disk unused. The API does not show whether a
     physical CD drive has a disc, so it counts as having one.
     """
-    order = _parse_boot_order(config)
-    if not order or any(device.startswith(PASSTHROUGH_PREFIXES) for device in order):
+    # A blank, legacy or missing order is not translated, so any device counts as being in it.
+    order = _parse_boot_order(config) or [resource.option for resource in resources]
+    if any(device.startswith(PASSTHROUGH_PREFIXES) for device in order):
         return False
     if config.get("args"):  # they can add a boot device, or a kernel
         return False
