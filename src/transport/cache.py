@@ -62,6 +62,13 @@ class Request(NamedTuple):
     response: Future[Any]
     known_problem: Any = None  # the previous response if it showed a problem; it can stand in
     cache_age: float | None = None  # seconds since another tool call started it, if one did
+    known_problem_age: float = 0  # in seconds, when this request was started
+
+    @property
+    def response_age(self) -> float:
+        """The age in seconds of the response, or without one, of the known problem."""
+        age = self.cache_age or 0
+        return age if is_answered(self.response) else age + self.known_problem_age
 
 
 @dataclass
@@ -150,8 +157,12 @@ class ResponseCache:
             # After a failover, a request to the previous URL may never get a response.
             if cached and is_fresh and (is_answered(cached.request.response) or cached.url == url):
                 return cached.request._replace(cache_age=cached.age)
-            request = Request(send(), cached.problem_response if cached else None)
             previous = cached.last_answered if cached else None
+            request = Request(
+                send(),
+                known_problem=cached.problem_response if cached else None,
+                known_problem_age=previous.age if previous else 0,
+            )
             if previous:
                 previous.previous = None  # or all earlier responses would stay in memory
             entry = _Entry(endpoint, url, request, time.monotonic(), time.time(), previous)

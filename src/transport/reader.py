@@ -170,8 +170,8 @@ class ClusterReader:
             if not is_unforwarded(result):
                 self.timeouts.setdefault(node, result)
         # A missing response must not hide a problem that the previous one reported.
-        if request.known_problem:
-            self.mark_outdated(endpoint, node)
+        if request.known_problem and endpoint.gap_label is not NO_GAP:
+            self.gaps.mark_outdated(endpoint.gap_label, node, request.response_age)
         return request.known_problem or result
 
     def peek[T](
@@ -209,7 +209,7 @@ class ClusterReader:
         return endpoint.for_node(node).key in self._requests
 
     def mark_outdated(self, endpoint: Endpoint[Any], node: str) -> None:
-        """Let an endpoint's gap, if it has one, say that its last response stands in."""
+        """Let an endpoint's gap, if it has one, say that `get_cached_response` stands in."""
         if endpoint.gap_label is not NO_GAP:
             age = self.api.cache.get_response_age(endpoint.for_node(node))
             self.gaps.mark_outdated(endpoint.gap_label, node, age)
@@ -300,7 +300,7 @@ class ClusterReader:
 
     def get_response_time(self, endpoint: Endpoint[Any], node: str = "") -> float:
         """Return the time that a fetched response is from. One that stands in can be days old."""
-        return self.now - self.api.cache.get_response_age(endpoint.for_node(node))
+        return self.now - self._start_request(endpoint.for_node(node)).request.response_age
 
     def shares_earlier_request(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         """Whether an earlier call has sent this request, even if it is still pending."""

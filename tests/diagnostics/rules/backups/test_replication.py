@@ -2,6 +2,9 @@
 
 import pytest
 
+from src.cluster.backups.replication import fetch_job_statuses
+from src.cluster.guests.replication_jobs import REPLICATION_STATUS
+from src.transport.reader import ClusterReader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import REPLICATION_JOBS
 from tests.support.mcp_client import Patch
@@ -351,3 +354,39 @@ def test_a_failing_job_in_an_old_status_keeps_its_level(monkeypatch, age, level)
 def test_an_old_status_gives_only_the_greatest_age_of_a_replica(monkeypatch):
     (finding,) = list_findings_days_into_an_outage(monkeypatch, FAILING, {}, put_under_ha)
     assert f"{FAILOVER} data that is up to 3 days old." in finding
+
+
+def start_client_with_old_status(patch):
+    """Return a cluster, and a client that has read the status of a failing job three days ago."""
+    jobs = set_response("/cluster/replication", [JOB]), set_response(STATUS, [SYNCED | FAILING])
+    cluster = ChangingCluster(healthy_recording(*jobs, put_under_ha))
+    cluster.start(patch)
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(3 * DAY)
+    return cluster, client
+
+
+def test_an_old_status_stays_old_if_another_call_gets_a_new_one_meanwhile(monkeypatch):
+    cluster, client = start_client_with_old_status(monkeypatch)
+    cluster.before[STATUS] = {"status": 595, "reason": "Connection refused"}
+
+    def fetch_before_other_call(reader, machines):
+        statuses = fetch_job_statuses(reader, machines)
+        synced = SYNCED | {"last_sync": int(cluster.clock.time()) - 60}
+        cluster.before[STATUS] = {"status": 200, "data": [synced]}
+        assert ClusterReader(client.api).fetch(REPLICATION_STATUS, "pve1") == [synced]
+        return statuses
+
+    name = "src.cluster.nodes.stale_replicas.fetch_job_statuses"
+    monkeypatch.setattr(name, fetch_before_other_call)
+    (finding,) = (line for line in client.get_overview().attention if "is failing" in line)
+    assert finding.startswith("WARNING: ")
+    assert f"{FAILOVER} data that is up to 3 days old." in finding
+
+
+def test_a_new_status_with_an_old_replica_is_critical_and_gives_the_exact_age(monkeypatch):
+    _, client = start_client_with_old_status(monkeypatch)
+    (finding,) = (line for line in client.get_overview().attention if "is failing" in line)
+    assert finding.startswith("CRITICAL: ")
+    assert f"{FAILOVER} data that is 3 days old." in finding
