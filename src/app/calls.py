@@ -132,7 +132,12 @@ def _call_and_render(call: ClientCall, cancelled: Cancelled) -> RenderedResult:
     except Exception:  # a file that is half written raises more than ImportError
         log.exception("The server's code could not be imported:")
         raise ProxmoxError(INSTALLATION_ERROR) from None
-    return render(call(get_current_client(), cancelled))
+    try:
+        client = get_current_client()
+    except ImportError:
+        log.exception("proxmoxer's backend could not be imported:")
+        raise ProxmoxError(INSTALLATION_ERROR) from None
+    return render(call(client, cancelled))
 
 
 def import_call_modules() -> None:

@@ -14,6 +14,7 @@ from src.power.audit import PowerActionAudit, close_all
 from src.server import mcp
 from src.version import RELEASE
 from tests.support.mcp_client import call_tool
+from tests.support.mock_proxmox import ENVIRON
 from tests.support.outcomes import Outcome
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import ROOT, Server, wait_for
@@ -50,6 +51,15 @@ from src.server import mcp
 import_call_modules()
 sys.modules["proxmoxer"].__path__.clear()
 mcp.run()
+"""
+USE_FAKE_PROXMOXER = f"""
+import os, sys
+from unittest.mock import MagicMock
+os.environ.update({ENVIRON!r})
+fake = sys.modules["proxmoxer"] = MagicMock()
+fake.ProxmoxAPI.return_value.return_value.get.return_value = dict(version="9.2.11")
+from src.client import ProxmoxClient
+print(ProxmoxClient().get_version())
 """
 
 
@@ -155,6 +165,10 @@ def test_the_first_call_needs_no_further_module_of_proxmoxer(configured, sample_
     with Server([sys.executable, "-c", RUN_AND_REMOVE_PROXMOXER]) as server:
         result = server.call_tool("stop_machine", vm_id=100, node="pve1")
     assert result["structuredContent"]["status"] == "stopped"
+
+
+def test_the_client_works_with_a_fake_in_place_of_the_proxmoxer_package():
+    assert run_script(USE_FAKE_PROXMOXER) == "9.2.11\n"
 
 
 def test_an_import_error_after_the_post_leaves_the_outcome_unknown(
