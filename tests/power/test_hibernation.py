@@ -119,6 +119,7 @@ PROVEN = {
     "a resume was locked out": [fail_during_hibernation("qmresume")],
     "a start timed out on the VM's lock": [add_later_task("qmstart", VM_LOCK_ERROR)],
     "a backup failed": [add_later_task("vzdump", "job errors")],
+    "20 consoles were opened": [add_task_at(n - HOUR, "vncproxy", 100) for n in range(20)],
 }
 
 

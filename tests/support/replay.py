@@ -4,6 +4,7 @@ Requests and sleeps advance the clock by their duration without really waiting, 
 always gives exactly the same answer.
 """
 
+import math
 import re
 from collections.abc import Callable
 from concurrent.futures import ALL_COMPLETED
@@ -27,6 +28,7 @@ from tests.support.secret import SECRET
 RECORDINGS = Path(__file__).parents[1] / "recordings"
 ENVIRON = build_environ("https://pve1.example.com:8006", "mcp@pve", "mcp-token", SECRET, "true")
 ROUND_TRIP_SECONDS = 0.01  # seconds
+# These do not select a recorded response. `limit` is applied to that response afterwards.
 IGNORED_PARAMS = ("limit", "start", "since", "starttime", "start-time")
 
 type Row = dict[str, Any]
@@ -204,7 +206,7 @@ class Replay:
         self.clock.sleep(min(seconds, read_timeout))
         if seconds > read_timeout:
             raise requests.ReadTimeout(TimeoutError())
-        return self._build_response(entry, age, path)
+        return self._build_response(_apply_limit(entry, request.url), age, path)
 
     def _look_up_post(self, path: str, body: Row) -> Row:
         self.posts.append((path, body))
@@ -310,7 +312,9 @@ class Replay:
         for param, field in (("typefilter", "type"), ("vmid", "id")):
             if value := query.get(param):
                 rows = {upid: row for upid, row in rows.items() if row.get(field) == value}
-        return worst | {"data": [*rows.values()]}
+        # Proxmox lists the running tasks first, and then the others by their end, newest first.
+        tasks = sorted(rows.values(), key=lambda row: -(row.get("endtime") or math.inf))
+        return worst | {"data": tasks}
 
     def _build_response(self, entry: Row, age: float, path: str) -> requests.Response:
         body = entry.get("body")
@@ -324,6 +328,14 @@ class Replay:
             body = {"data": rows if type(data) is list else rows[0]}
         content = b"" if body is None else to_json(body)
         return ReplayedResponse(entry["status"], entry.get("reason"), content)
+
+
+def _apply_limit(entry: Row, url: str) -> Row:
+    """Keep the first rows of a task list or a log. The limit 0 requests a whole log."""
+    limit = re.search(r"[?&]limit=([1-9]\d*)", url)
+    if limit and isinstance(entry.get("data"), list):
+        return entry | {"data": entry["data"][: int(limit[1])]}
+    return entry
 
 
 def _select_storages(entry: Row, content_pattern: str) -> Row:
