@@ -80,6 +80,7 @@ REFUSALS = {
     "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
     "HA is stopping it": Refusal("start", "HA is stopping", (set_ha_state("request_stop"),)),
     "HA is moving it": Refusal("reboot", "HA is moving", (set_ha_state("migrate"),)),
+    "HA is relocating it": Refusal("reboot", "HA is moving", (set_ha_state("relocate"),)),
     "HA has given up": Refusal("reboot", "state error", (set_ha_state("error"),)),
     "HA and a reboot": Refusal(
         "stop", "its lock", (set_ha_state("started"), run_task("qmreboot")), unchecked=OWN_TASKS

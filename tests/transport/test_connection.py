@@ -303,6 +303,24 @@ def test_only_reads_and_power_actions_are_sent(
     assert cluster.sent == []
 
 
+def test_a_post_that_only_resembles_a_power_action_is_not_sent(
+    cluster: Cluster, connect: Connect
+) -> None:
+    (proxmox,) = connect().api.clients_by_url.values()
+    for path in (
+        f"{START_VM_PATH}/x",
+        f"nodes/pve1/qemu/100/config?x=/api2/json/{START_VM_PATH}",
+        f"nodes/pve1/qemu/100/config#/api2/json/{START_VM_PATH}",
+        "nodes/pve1/x/qemu/100/status/start",
+        "nodes/pve1/x/100/status/start",
+        "nodes/pve1/qemu/100/x/status/start",
+        "nodes/pve1/qemu/100/agent/shutdown",
+    ):
+        with pytest.raises(ProxmoxError, match="never sends"):
+            proxmox(path).post()
+    assert cluster.sent == []
+
+
 def test_a_node_name_cannot_inject_anything_into_an_api_path(
     call: Call, cluster: Cluster, connect: Connect
 ) -> None:

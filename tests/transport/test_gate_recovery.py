@@ -137,6 +137,18 @@ def test_a_failed_probe_is_no_evidence(start_host, probe):
     assert len(host.hung) == 1
 
 
+def test_a_lost_storage_list_is_not_repeated_while_the_list_of_vms_is_lost_too(start_host):
+    host, client = start_host()
+    host.lose("/pve/(storage|qemu)$")
+    for _ in range(2):
+        with pytest.raises(ProxmoxError):
+            client.get_storage_status("pve")
+        host.clock.sleep(100)
+    assert len(host.requests_to("/nodes/pve/storage")) == 1
+    host.recover()
+    assert client.get_storage_status("pve")
+
+
 @pytest.mark.parametrize("is_reset", [True, False], ids=["reset", "timeout"])
 def test_a_request_whose_tls_handshake_fails_is_not_lost(monkeypatch, is_reset):
     def reset_connection():
