@@ -41,7 +41,7 @@ def wait_for_outcome(request: PowerRequest, start_time: float) -> PowerResult:
         machine = progress.machine
         elapsed = time.monotonic() - start_time
         is_reached = request.has_reached_target_status(machine, elapsed)
-        if progress.exit_status and is_reached and is_confirmed(request, progress):
+        if is_reached and is_confirmed(request, progress):
             message = explain_success(api, request, progress, elapsed)
             return request.build_result(machine, message)
         if was_started_again(request, previous, progress):

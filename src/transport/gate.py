@@ -204,7 +204,7 @@ class Gate:
         """Before a lost disk list is repeated, forget it if every disk responds on its own."""
         node = parse_node_from_path(path)
         lost = [r for r in self._list_lost(node) if Command.SMARTCTL in r.commands]
-        if lost and (blockers := _find_blockers(path, lost)):
+        if blockers := _find_blockers(path, lost):
             raise _build_error(path, blockers)
         if lost and probe_smartctl_ends(node, partial(self.send, get=get)):
             with self._lock:
@@ -215,8 +215,7 @@ class Gate:
         """Return whether a storage list has to follow a scan of LVM that is unusually slow."""
         with self._lock:
             scans = self._find_scans_in_way(path)
-        if scans:
-            wait([scan.response for scan in scans], USUAL_SCAN_SECONDS)
+        wait([scan.response for scan in scans], USUAL_SCAN_SECONDS)
         node = parse_node_from_path(path)
         if all(scan.is_answered for scan in scans):
             return False
