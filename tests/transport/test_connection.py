@@ -321,6 +321,25 @@ def test_a_post_that_only_resembles_a_power_action_is_not_sent(
     assert cluster.sent == []
 
 
+@pytest.mark.parametrize("method", ["put", "delete"])
+def test_the_path_of_a_power_action_allows_only_a_post(
+    cluster: Cluster, connect: Connect, method: str
+) -> None:
+    (proxmox,) = connect().api.clients_by_url.values()
+    with pytest.raises(ProxmoxError, match="never sends"):
+        getattr(proxmox(START_VM_PATH), method)()
+    assert cluster.sent == []
+
+
+def test_a_power_action_is_sent_to_a_node_with_a_hyphen_in_its_name(
+    cluster: Cluster, connect: Connect
+) -> None:
+    cluster.pve.add_node("pve-2")
+    cluster.pve.add_vm(100, "web", node="pve-2")
+    connect().api.post("nodes/pve-2/qemu/100/status/start")
+    assert cluster.posts == ["/pve-2/qemu/100/status/start"]
+
+
 def test_a_node_name_cannot_inject_anything_into_an_api_path(
     call: Call, cluster: Cluster, connect: Connect
 ) -> None:

@@ -11,7 +11,7 @@ from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.transport.errors import is_dropped
 from tests.support.cluster import add_fakepve_task
-from tests.support.mock_guest import act
+from tests.support.mock_guest import act, build_task
 from tests.support.process import Server
 from tests.support.secret import SECRET
 
@@ -87,7 +87,22 @@ def test_the_secret_in_a_tasks_error_is_redacted(call, cluster):
     assert "mcp@pve!t=***" in call("list_infrastructure").text
 
 
-@pytest.mark.parametrize("data", [None, "OK\naudit action=stop", f"UPID:{'x' * 5000}"])
+def build_upid(user):
+    return build_task("qmstart", user=user)["upid"]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        None,
+        "OK\naudit action=stop",
+        f"UPID:{'x' * 5000}",
+        f"{build_upid('root@pam')} action=stop",
+        build_upid("root@pam action=stop"),
+        build_upid("root@pam/../.."),
+        build_upid("root@pam\x1b[2J"),
+    ],
+)
 def test_a_response_that_is_no_upid_stays_out_of_the_audit_log(proxmox, caplog, data):
     caplog.set_level("INFO", "mcp-proxmox")
     proxmox.add_machine(100, "pve1", status="stopped")
