@@ -103,6 +103,14 @@ def test_a_joined_call_gets_the_same_error_and_says_that_it_sent_nothing(calls: 
     assert calls.cluster.posts == [SHUTDOWN]
 
 
+def test_a_call_joins_an_action_without_checking_the_machine_again(calls: Calls) -> None:
+    calls.start("shutdown")
+    wait_for(lambda: calls.cluster.posts)
+    calls.cluster.sent.clear()
+    calls.start("shutdown")
+    assert not [path for _, path in calls.cluster.sent if path.endswith("/status/current")]
+
+
 def test_a_pending_shutdown_refuses_only_conflicting_actions(calls: Calls) -> None:
     shutdown = calls.start("shutdown")
     wait_for(lambda: calls.cluster.posts)
