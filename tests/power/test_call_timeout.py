@@ -77,6 +77,18 @@ def test_no_action_is_sent_if_the_checks_leave_too_little_time_for_its_response(
     assert not replay.posts
 
 
+def test_a_call_with_nothing_to_send_minds_neither_slow_checks_nor_a_cancellation(monkeypatch):
+    recorded = load_recording("vm-start-running")
+    for response in recorded["before"].values():
+        response["seconds"] = 21
+    replay = Replay(recorded)
+    replay.start(monkeypatch)
+    node, vm_id = recorded["action"]["node"], recorded["action"]["vm_id"]
+    result = new_client().set_machine_state(node, vm_id, "start", cancelled=lambda: True)
+    assert "is already running" in result.message
+    assert replay.clock.now > 40
+
+
 def test_a_post_that_is_cut_off_has_an_unknown_outcome(monkeypatch):
     answer, replay = call_with_delays(
         monkeypatch, "vm-start", lambda method, _: 30 if method == "POST" else 12, Outcome.ERROR

@@ -59,6 +59,7 @@ def test_proxmoxs_own_error_proves_that_nothing_happened(configured, cluster, re
     error = force_off(cluster, *response)
     assert error.cause.startswith("Proxmox did not carry out")
     assert (error.lost, error.task, error.detail) == (False, "", detail)
+    assert len(cluster.posts) == 1
 
 
 def test_the_error_of_a_failed_task_has_its_upid_and_its_message(proxmox):

@@ -94,6 +94,8 @@ UNPROVEN = {
     "an earlier VM with its ID hibernated": [*HIBERNATED, add_later_task("qmdestroy")],
     "it was only paused": [*LOCKED_AS_HIBERNATED, add_later_task("qmpause")],
     "it was unlocked": [*HIBERNATED, *UNLOCKED],
+    "it was unlocked at once": [STOPPED, add_task_at(NOW - START - 5, "qmsuspend", 100), *UNLOCKED],
+    "an unrelated task is running": [*LOCKED_AS_HIBERNATED, add_later_task("qmconfig", None)],
     "it was unlocked after a resume": [*HIBERNATED, FAILED_RESUME, *UNLOCKED],
 }
 
@@ -119,6 +121,7 @@ PROVEN = {
     "a resume was locked out": [fail_during_hibernation("qmresume")],
     "a start timed out on the VM's lock": [add_later_task("qmstart", VM_LOCK_ERROR)],
     "a backup failed": [add_later_task("vzdump", "job errors")],
+    "a deletion failed": [add_later_task("qmdestroy", "VM is locked (suspended)")],
     "20 consoles were opened": [add_task_at(n - HOUR, "vncproxy", 100) for n in range(20)],
 }
 
@@ -228,6 +231,12 @@ def test_a_hibernation_or_resume_in_progress_is_an_ordinary_lock(act, action, st
     assert replay.posts == []
     assert "is not possible until the lock is released" in text
     assert "vmstate" not in text
+
+
+def test_memory_that_a_start_is_loading_is_not_to_be_discarded_behind_a_shutdown(act):
+    tasks = add_later_task("qmstart", None), run_task("qmshutdown")
+    text, replay = act("stop", *HIBERNATED, SAVED_MEMORY, RUNNING, *tasks)
+    assert ("vmstate" in text, replay.posts) == (False, [])
 
 
 def test_memory_that_a_hibernation_has_just_begun_to_save_is_not_to_be_discarded(act):

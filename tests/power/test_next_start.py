@@ -73,6 +73,21 @@ def test_a_reboot_that_needs_an_unusable_storage_is_refused(proxmox, guest, stat
     assert_reboot_is_refused(proxmox, pattern)
 
 
+def test_neither_another_node_nor_another_storage_stands_in_for_the_storage(proxmox):
+    add_guest(proxmox, config=DISK)
+    proxmox.add_storage("nas", "pve2", used=0, total=100)
+    proxmox.responses["storage"] = [{"storage": "local"}, {"storage": "nas", "nodes": "pve2"}]
+    assert_reboot_is_refused(proxmox, "is restricted to other nodes")
+
+
+@pytest.mark.parametrize(("config", "is_advised"), [(ISO, True), (ISO | DISK, False)])
+def test_ejecting_an_iso_is_advised_only_if_no_disk_needs_the_storage(proxmox, config, is_advised):
+    add_guest(proxmox, config=config)
+    with pytest.raises(ProxmoxError, match="does not exist") as caught:
+        act("reboot")
+    assert ("Ejecting the ISO" in caught.value.advice) is is_advised
+
+
 def test_a_reboot_that_needs_a_lost_disk_is_refused(proxmox):
     add_guest(proxmox, config=LOST_DISK)
     assert_reboot_is_refused(proxmox, rf"{LOST_PATH} \(scsi2\).*ls -l /dev/disk/by-id on pve1")

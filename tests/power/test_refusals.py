@@ -10,8 +10,9 @@ from typing import NamedTuple
 import pytest
 
 from src.models import ProxmoxError
+from src.power.advice import BUSY_HA_NOTE
 from tests.support.changing_cluster import ChangingCluster, new_client
-from tests.support.events import add_task_at
+from tests.support.events import START, add_task_at
 from tests.support.faults import delay_response
 from tests.support.overrides import ensure_response, set_machine, set_response, set_row, set_storage
 from tests.support.power_states import (
@@ -27,7 +28,7 @@ from tests.support.power_states import (
     accept_action,
     set_ha_state,
 )
-from tests.support.scenarios import healthy_recording
+from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import DAY
 
 FAULTS = {
@@ -77,6 +78,7 @@ REFUSALS = {
     "another action": Refusal(
         "reboot", "in progress", (run_task("qmshutdown"),), unchecked=OWN_TASKS
     ),
+    "a start": Refusal("stop", "in progress", (run_task("qmstart"),), unchecked=OWN_TASKS),
     "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
     "HA is stopping it": Refusal("start", "HA is stopping", (set_ha_state("request_stop"),)),
     "HA is moving it": Refusal("reboot", "HA is moving", (set_ha_state("migrate"),)),
@@ -229,20 +231,108 @@ def test_a_start_says_that_it_could_not_look_for_a_copy(monkeypatch):
     assert text.endswith("or whether it is the copy that a migration to another cluster has left.")
 
 
+def change_during_slow_checks(first_status, change):
+    def override(recorded):
+        status = {"status": 200, "data": {"vmid": 100, "status": first_status, "uptime": 600}}
+        recorded["before"][f"{VM}/status/current"] = status
+        later = {"t": 1, "path": f"{VM}/status/current", "data": status["data"] | change}
+        recorded["after"] = [status | later]
+        delay_response(f"{VM}/pending", 2)(recorded)
+
+    return override
+
+
 @pytest.mark.parametrize(
     ("change", "phrase"),
     [({"lock": "backup"}, "lock"), ({"ha": {"managed": 1, "state": "migrate"}}, "HA is moving")],
 )
 def test_what_changes_during_slow_checks_is_refused(monkeypatch, change, phrase):
-    def change_after_a_second(recorded):
-        status = {"status": 200, "data": {"vmid": 100, "status": "running", "uptime": 600}}
-        recorded["before"][f"{VM}/status/current"] = status
-        later = {"t": 1, "path": f"{VM}/status/current", "data": status["data"] | change}
-        recorded["after"] = [status | later]
-
-    slow = delay_response(f"{VM}/pending", 2)
-    text, cluster = try_action(monkeypatch, Refusal("reboot", "", ()), slow, change_after_a_second)
+    state = (change_during_slow_checks("running", change),)
+    text, cluster = try_action(monkeypatch, Refusal("reboot", "", state))
     assert (phrase in text, cluster.posts) == (True, [])
+
+
+def test_a_start_that_slow_checks_have_made_needless_is_not_refused(monkeypatch):
+    state = (change_during_slow_checks("stopped", {"status": "running", "lock": "snapshot"}),)
+    text, cluster = try_action(monkeypatch, Refusal("start", "", state))
+    assert ("is already running" in text, cluster.posts) == (True, [])
+
+
+def test_slow_checks_are_not_repeated_if_nothing_has_changed(monkeypatch):
+    state = (change_during_slow_checks("running", {}),)
+    _, cluster = try_action(monkeypatch, Refusal("reboot", "", state))
+    assert (len(cluster.requests_to("/cluster/status")), len(cluster.posts)) == (1, 1)
+
+
+def test_a_reboot_without_volumes_does_not_wait_for_the_nodes_storages(monkeypatch):
+    def hang_after_lookup(recorded):
+        path = "/cluster/resources"
+        recorded["after"] = [recorded["before"][path] | {"t": 0.005, "path": path, "hangs": True}]
+
+    status = set_response(f"{VM}/status/current", {"status": "running", "uptime": 600})
+    state = status, set_response(f"{VM}/pending", []), hang_after_lookup
+    _, cluster = try_action(monkeypatch, Refusal("reboot", "", state))
+    (post,) = cluster.requests_to(f"{VM}/status/reboot")
+    assert post.sent < 1
+
+
+@pytest.mark.parametrize(
+    ("action", "state", "exit_status"),
+    [("start", STOPPED, "VM quit/powerdown failed - got timeout"), ("reboot", RUNNING, "OK")],
+    ids=["it failed", "the VM is back"],
+)
+def test_a_reboot_that_is_over_holds_up_no_action(monkeypatch, action, state, exit_status):
+    reboot = add_task_at(NOW - START - 10, "qmreboot", 100, status=exit_status)
+    _, cluster = try_action(monkeypatch, Refusal(action, "", (state, reboot)))
+    assert len(cluster.posts) == 1
+
+
+def test_a_running_reboot_is_joined_although_ha_is_stopping_the_guest(monkeypatch):
+    state = set_ha_state("request_stop"), run_task("qmreboot")
+    text, cluster = try_action(monkeypatch, Refusal("reboot", "", state))
+    assert ("so this call sent nothing" in text, cluster.posts) == (True, [])
+
+
+def test_a_guest_that_ha_is_about_to_stop_gets_the_reason_for_the_delay(monkeypatch):
+    text, _ = try_action(monkeypatch, REFUSALS["HA is stopping it"])
+    assert BUSY_HA_NOTE in text
+
+
+ONLY_NODE_LISTS_TASKS = set_response("/cluster/tasks", [])
+LOST_NODE_TASKS = set_response("/nodes/pve1/tasks?source=all", None, 595)
+LOST_OWN_TASKS = set_response("/nodes/pve1/tasks?source=all&vmid=100", None, 595)
+MIGRATION_LOCK = set_machine("qemu/100", lock="migrate")
+
+
+@pytest.mark.parametrize("fault", [ONLY_NODE_LISTS_TASKS, LOST_OWN_TASKS], ids=["old", "lost"])
+def test_a_locked_copy_is_recognised_by_its_nodes_task_list(monkeypatch, fault):
+    text, _ = try_action(monkeypatch, REFUSALS["a locked copy"], fault)
+    assert "must stay off" in text
+
+
+def test_a_lock_without_a_known_migration_is_refused_as_a_lock(monkeypatch):
+    state = STOPPED, MIGRATION_LOCK, LOST_NODE_TASKS
+    text, _ = try_action(monkeypatch, Refusal("start", "", state))
+    assert 'has the lock "migrate"' in text
+
+
+@pytest.mark.parametrize(
+    ("action", "state"),
+    [
+        ("shutdown", (MIGRATION_LOCK,)),
+        ("start", (*MIGRATED, set_machine("qemu/100", lock="snapshot"), ONLY_NODE_LISTS_TASKS)),
+    ],
+    ids=["it runs", "another lock"],
+)
+def test_a_locked_guest_that_is_no_copy_needs_no_nodes_task_list(monkeypatch, action, state):
+    text, cluster = try_action(monkeypatch, Refusal(action, "", state))
+    assert "has the lock" in text
+    assert not cluster.requests_to("/nodes/pve2/tasks")
+
+
+def test_a_guest_without_a_name_on_an_online_node_costs_no_search_for_it(monkeypatch):
+    _, cluster = try_action(monkeypatch, REFUSALS["a template"], set_machine("qemu/100", name=None))
+    assert not cluster.requests_to("/cluster/backup")
 
 
 @pytest.mark.parametrize(("lock", "posts"), [("mounted", 1), ("snapshot", 0)])

@@ -29,6 +29,7 @@ TIMEOUTS = {  # the action, the guest, and the timeout that is sent
     "a VM's reboot with a longer down=": ("reboot", {"config": LONG}, 2400),
     "a VM's reboot after 59 s": ("reboot", {"uptime": 59}, None),
     "a VM's reboot after 60 s": ("reboot", {"uptime": 60}, 600),
+    "a VM's reboot with an unknown uptime": ("reboot", {"uptime": None}, 600),
     "an HA VM's reboot": ("reboot", {"ha": "started"}, None),
     "a container's reboot": ("reboot", {"type": "lxc"}, 600),
     "a container's reboot after 20 s": ("reboot", {"type": "lxc", "uptime": 20}, 600),
@@ -39,6 +40,7 @@ TIMEOUTS = {  # the action, the guest, and the timeout that is sent
 
 def get_sent_timeout(proxmox):
     (params,) = proxmox.post_params
+    assert None not in params.values()
     return params.get("timeout")
 
 
@@ -91,6 +93,16 @@ def test_a_frozen_vm_keeps_the_default_so_that_it_can_be_forced_off(proxmox, act
     assert get_sent_timeout(proxmox) is None
     assert sentence in message
     assert "The VM may be frozen" in message
+
+
+@pytest.mark.parametrize(("task_type", "age"), [("qmresume", 3600), ("qmconfig", 0)])
+def test_only_a_recent_resume_excuses_a_frozen_vm(proxmox, task_type, age):
+    add_silent_vm(proxmox, "reboot")
+    now = int(time.time())
+    task = build_task(task_type, "OK") | {"starttime": now - 7200, "endtime": now - age}
+    proxmox.responses[TASKS_PATH] = [task]
+    act("reboot")
+    assert get_sent_timeout(proxmox) is None
 
 
 @pytest.mark.parametrize("action", ["shutdown", "reboot"])

@@ -106,6 +106,12 @@ def test_a_machine_has_what_its_own_status_lacks(start_cluster):
     assert (machine.cpu, machine.pool, machine.ha) == (0.25, "lab", "ignored")
 
 
+def test_a_machine_has_an_ha_state_that_only_its_own_status_shows(start_cluster):
+    status = {"status": "running", "ha": {"managed": 1, "state": "started"}}
+    start_cluster(set_response("/nodes/pve1/lxc/200/status/current", status))
+    assert ProxmoxClient().get_machine_status("pve1", 200).ha == "started"
+
+
 def test_an_id_in_digits_is_accepted(start_cluster):
     start_cluster()
     assert ProxmoxClient().get_machine_status("pve1", "100").vm_id == 100

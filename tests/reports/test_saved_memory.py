@@ -142,6 +142,7 @@ NOT_LEFT_OVER = {
     "a resume is not listed yet": (*RUNS_WITH_LOCK, set_machine("qemu/100", uptime=1)),
     "a resume may be hidden": (*RUNS_WITH_LOCK, *HIDDEN_TASKS),
     "a hibernation is running": (*UNDELETED, add_recent_task("qmsuspend", None)),
+    "another task is running": (*UNDELETED, add_recent_task("qmconfig", None)),
     "QEMU is exiting": (*UNDELETED, add_recent_task("qmsuspend")),
     "QEMU exits slowly": (*RUNS_WITH_LOCK, add_recent_task("qmsuspend", age=120)),
     "the memory was discarded": (*UNDELETED, set_machine("qemu/100", lock=None)),
@@ -208,10 +209,11 @@ def test_a_process_counts_only_if_it_has_outlived_its_failed_start(ask, kind, up
     assert ("vmstate" in text) == is_warned
 
 
-def test_an_old_status_needs_the_older_tasks_which_may_have_a_hibernation(ask):
-    text = ask(*OLD_STATUS, tool="list_machines").text
+@pytest.mark.parametrize(("kind", "is_warned"), [("long list", False), ("lookup", True)])
+def test_an_old_status_needs_the_older_tasks_which_may_have_a_hibernation(ask, kind, is_warned):
+    text = ask(*OLD_STATUS, forget_tasks_before(0), **LISTS[kind]).text
     assert "last known" in text
-    assert "vmstate" not in text
+    assert ("--delete vmstate" in text) is is_warned
 
 
 def test_the_warning_ends_at_once_when_the_memory_is_discarded(monkeypatch):
