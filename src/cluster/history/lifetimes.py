@@ -274,6 +274,17 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     return previous_node if may_be_recovery else next_node
 
 
+def find_likely_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
+    """Like `find_node_at`, but if the node is unknown, return that of the last task before `time`.
+
+    A migration's task is on the node that the machine has left, so it gives no result.
+    """
+    if node := find_node_at(history, machine, time):
+        return node
+    before, _ = _find_tasks_around(get_lifetime(history, machine), time)
+    return before.node if before and before.type not in MIGRATION_TYPES else None
+
+
 def _find_node_after_migration(
     history: TaskHistory, lifetime: Lifetime, migration: Task, next_node: str
 ) -> str | None:

@@ -7,7 +7,7 @@ from ....cluster.history.boots import (
     Boot,
     fetch_boots,
 )
-from ....cluster.history.lifetimes import was_on_node_at
+from ....cluster.history.lifetimes import existed_at, find_likely_node_at
 from ....cluster.tasks.task_lists import TaskHistory
 from ....text.formatting import (
     format_command_advice,
@@ -74,9 +74,11 @@ def _explain_crash_dates(reader: ClusterReader, times: list[float]) -> str:
 
 
 def _probe_relevant(context: RuleContext, crash: Boot) -> bool:
-    """Whether the call is about a crashed node, or about a machine that was on it."""
+    """Whether the call is about a crashed node, or about a machine that was probably on it."""
+    history = context.fetch_history()
     return context.topic >= Topic.NODE or any(
-        was_on_node_at(context.fetch_history(), machine, crash.node, crash.time)
+        find_likely_node_at(history, machine, crash.time) == crash.node
+        and existed_at(history, machine, crash.time)
         for machine in context.fetch_machines()
     )
 
