@@ -75,7 +75,7 @@ class RunHistory(NamedTuple):
     Attributes:
         runs: Oldest first. The last run is RUNNING if no task or boot has ended it.
         idle_tasks: The stops and reboots that ended no run on record. They found the machine
-            stopped, unless a failed start or a live restore had left it running.
+            stopped, unless a failed start or a live arrival had left it running.
         may_run_since: If the machine may be running without a run on record, the earliest start.
     """
 

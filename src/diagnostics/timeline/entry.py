@@ -55,7 +55,7 @@ class Entry:
         is_managed: HA manages the machine now.
         may_be_by_ha: Either HA or root ran the task, and no log has shown which.
         is_idle: The task found the machine stopped, and did nothing.
-        may_be_idle: The same, unless a failed start or a live restore had left the machine running.
+        may_be_idle: The same, unless a failed start or a live arrival had left the machine running.
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
         may_have_more: Tasks of that time may be missing, and with them repetitions of the action.

@@ -15,7 +15,13 @@ from ...cluster.guests.unwanted_stops import (
 )
 from ...cluster.history.boots import fetch_boots, fetch_next_boot, probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
-from ...cluster.history.lifetimes import MAX_HA_DELAY, Lifetime, find_lifetime, may_be_by_ha
+from ...cluster.history.lifetimes import (
+    LIVE_ARRIVAL_TYPES,
+    MAX_HA_DELAY,
+    Lifetime,
+    find_lifetime,
+    may_be_by_ha,
+)
 from ...cluster.history.outages import Outage, fetch_outages
 from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
 from ...cluster.history.stop_times import RRD_TOLERANCE, StopWindow
@@ -101,12 +107,12 @@ def _link_machine_tasks(
 
 
 def _probe_may_have_run(history: TaskHistory, lifetime: Lifetime, stop: Task) -> bool:
-    """Whether a failed start or a live restore may have left a machine running until a stop."""
+    """Whether a failed start or a live arrival may have left a machine running until a stop."""
     last = None
     for task in takewhile(lambda task: task != stop, lifetime.tasks):
         if task.type in TYPES_LEAVING_MACHINE_RUNNING and not had_no_effect(task.status):
             last = task if task.failed else None
-        elif task.type == "qmrestore" and task.succeeded:
+        elif task.type in LIVE_ARRIVAL_TYPES and task.succeeded:
             last = task
         elif task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded and task.guest_type:
             last = None  # a request to HA has no guest type, and stops nothing

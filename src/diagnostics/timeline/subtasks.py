@@ -147,5 +147,5 @@ def attach_subtask(parent: Entry, subtask: Entry) -> None:
     subtask.parent = parent
     if subtask.type == "stopall" and subtask.error == STOPALL_INTERRUPTED_STATUS:
         subtask.error = ""
-    if not (subtask.failed or subtask.is_idle):
+    if not (subtask.failed or subtask.is_idle or subtask.may_be_idle):
         parent.subtasks.append(subtask)

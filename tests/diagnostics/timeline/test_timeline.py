@@ -619,3 +619,28 @@ def test_a_boot_shows_that_a_vm_was_off_after_a_failed_start(fetch_timeline):
     state = (STOPPED, *HIBERNATION_AND_FAILED_RESUME, set_boot_time(-HOUR), stop)
     (line,) = fetch_timeline(*state, tool="list_machines", name="100")
     assert line.endswith("but found it stopped.")
+
+
+@pytest.mark.parametrize(
+    ("later_tasks", "ending"),
+    [
+        pytest.param([], ".", id="perhaps a live import"),
+        pytest.param([add_task_at(-60, "qmstop", 100)], ", but found it stopped.", id="stop"),
+        pytest.param([set_boot_time(-60)], ", but found it stopped.", id="boot"),
+    ],
+)
+def test_a_stop_after_a_creation_is_only_a_request(fetch_timeline, later_tasks, ending):
+    tasks = add_task_at(-HOUR, "qmcreate", 100), add_task_at(600, "qmstop", 100, seconds=0)
+    (line,) = fetch_timeline(STOPPED, *tasks, *later_tasks, tool="list_machines", name="100")
+    assert line == f"18:10 {ALICE} asked to force-stop VM 100 (web){ending}"
+
+
+def test_a_reboot_is_not_said_to_have_stopped_a_vm_that_may_never_have_run(fetch_timeline):
+    assert fetch_timeline(
+        STOPPED,
+        add_task_at(-HOUR, "qmcreate", 100),
+        add_task_at(0, "stopall", user=ROOT, seconds=10),
+        add_task_at(5, "qmshutdown", 100, ROOT, seconds=0),  # as by a UPS script
+        add_task_at(60, "startall", user=ROOT, uptime=20),
+        set_boot_time(40),
+    ) == ["18:00 pve1 rebooted."]
