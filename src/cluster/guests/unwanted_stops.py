@@ -135,8 +135,7 @@ def _is_gap(history: TaskHistory, stop: Stop) -> bool:
         return True
     if stop.cause is not StopCause.UNKNOWN or stop.failed_start:
         return False
-    unread_nodes = history.reader.nodes.keys() - history.indexes.keys()
-    return bool(unread_nodes) and not _is_start_forgotten(history, stop)
+    return bool(history.unread_nodes) and not _is_start_forgotten(history, stop)
 
 
 def _is_reported_as_failed_task(history: TaskHistory, stop: Stop) -> bool:

@@ -263,7 +263,7 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
     # HA recovers a machine on another node with only a start task.
     may_be_recovery = after and after.type in START_TYPES and may_be_by_ha(after, machine)
     if previous_node == next_node and not has_left:
-        may_have_returned = may_be_recovery and history.reader.nodes.keys() - history.indexes.keys()
+        may_have_returned = may_be_recovery and history.unread_nodes
         return None if may_have_returned else next_node
     # A running machine that had arrived since would have a start task on its node.
     witnesses = [machine.node] if machine.runs and not after else history.reader.nodes

@@ -300,7 +300,7 @@ def _fetch_last_run(history: TaskHistory, machine: Machine) -> Run:
     may_have_left = machine.managed or any(
         task.type in MIGRATION_TYPES and task.end_time > since for task in lifetime.tasks
     )
-    may_have_returned = may_have_left and history.reader.nodes.keys() - history.indexes.keys()
+    may_have_returned = may_have_left and history.unread_nodes
     if runs and runs[-1].node == machine.node and not may_have_returned:
         return runs[-1]
     return _build_possible_run(history, machine, since, history.reader.nodes)

@@ -214,6 +214,11 @@ class TaskHistory:
         join_time = self.indexes.get(node, NO_INDEX).join_time
         return [task for task in by_upid.values() if task.start_time >= join_time]
 
+    @property
+    def unread_nodes(self) -> set[str]:
+        """The nodes whose own task lists failed, or were not requested."""
+        return self.reader.nodes.keys() - self.indexes.keys()
+
     @cached_property
     def complete_since(self) -> float:
         """The time from which no task of any node is missing."""

@@ -172,7 +172,7 @@ def _find_failed_run_on_possible_node(
     have backed the machine up.
     """
     history = record.history
-    if last == NO_BACKUP and history.reader.nodes.keys() - history.indexes.keys():
+    if last == NO_BACKUP and history.unread_nodes:
         return None  # all of its backups may be on an unread node
     runs = [log for log in record.logs if _is_unfinished_run(log, job, machine)]
     on_own_node = [log for log in runs if log.task.node == machine.node]
