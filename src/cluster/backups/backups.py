@@ -14,7 +14,8 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
-from ..history.lifetimes import existed_at, find_node_at
+from ..history.lifetimes import existed_at
+from ..history.locations import find_node_at
 from ..tasks.backup_targets import (
     DEFAULT_TARGET,
     UNKNOWN_TARGET,

@@ -22,12 +22,12 @@ from ..tasks.task_lists import TaskHistory
 from .clones import fetch_cloned_ids, probe_clone_log_lost
 from .lifetimes import (
     INCOMING_MIGRATION_TYPES,
-    LATE_MIGRATION_FAILURE,
     LIFECYCLE_TYPES,
     MIGRATION_TYPES,
     START_TYPES,
     get_lifetime,
 )
+from .migrations import LATE_MIGRATION_FAILURE
 
 TYPES_ENDING_COPY = (*START_TYPES, *LIFECYCLE_TYPES, *INCOMING_MIGRATION_TYPES)
 ABORTED_MIGRATION = "migration aborted"  # the machine has not moved, as when a lock prevents it

@@ -1,12 +1,15 @@
-"""How many migrations in a row have not moved their machine."""
+"""Whether a migration has moved its machine, and how many in a row have not."""
 
 from itertools import takewhile
 from typing import NamedTuple
 
 from ...models import Machine
 from ...text.times import DAY
+from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
-from .lifetimes import MIGRATION_TYPES, get_lifetime, has_failed_to_move
+from .lifetimes import MIGRATION_TYPES, Lifetime, get_lifetime
+
+LATE_MIGRATION_FAILURE = "migration problems"  # a migration with this status may have worked
 
 
 class FailureCount(NamedTuple):
@@ -14,6 +17,26 @@ class FailureCount(NamedTuple):
 
     number: int
     is_minimum: bool
+
+
+def has_failed_to_move(lifetime: Lifetime, migration: Task) -> bool:
+    """Whether a migration failed, and not only in its clean-up after the machine had moved."""
+    if migration.status != LATE_MIGRATION_FAILURE:
+        return migration.failed
+    # If a live migration fails, the VM's copy on the target node is stopped again.
+    was_undone = "qmstop" in _find_steps_by_type(lifetime, migration)
+    return was_undone or not find_start_on_target(lifetime, migration)
+
+
+def find_start_on_target(lifetime: Lifetime, migration: Task) -> Task | None:
+    steps = _find_steps_by_type(lifetime, migration)
+    return steps.get("qmstart") or steps.get("vzstart")
+
+
+def _find_steps_by_type(lifetime: Lifetime, migration: Task) -> dict[str, Task]:
+    return {
+        step.type: step for step, owner in lifetime.migration_by_step.items() if owner == migration
+    }
 
 
 def count_failed_migrations(history: TaskHistory, machine: Machine) -> FailureCount:

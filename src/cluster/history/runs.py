@@ -26,10 +26,9 @@ from .lifetimes import (
     START_TYPES,
     STOP_TYPES,
     Lifetime,
-    find_start_on_target,
     get_lifetime,
-    has_failed_to_move,
 )
+from .migrations import find_start_on_target, has_failed_to_move
 
 TYPES_NEEDING_RUNNING_VM = ("qmreset", "qmpause", "qmresume")
 MAX_RESTART_DELAY = 15  # the reboot task of a VM only shuts it down; a start task follows

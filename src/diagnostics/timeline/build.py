@@ -6,7 +6,8 @@ from typing import NamedTuple
 
 from ...cluster.backups.backups import probe_backup_covered
 from ...cluster.history.initiators import fetch_initiator
-from ...cluster.history.lifetimes import find_lifetime, was_on_node_at
+from ...cluster.history.lifetimes import find_lifetime
+from ...cluster.history.locations import was_on_node_at
 from ...cluster.history.outages import fetch_outages
 from ...cluster.history.runs import list_backup_jobs
 from ...cluster.tasks.backup_targets import UNKNOWN_TARGET

@@ -7,7 +7,7 @@ and still ends with OK (`get_included_guests` in VZDump.pm).
 from collections.abc import Iterator, Sequence
 
 from ....cluster.backups.backups import BackupJob, job_lists_machine
-from ....cluster.history.lifetimes import has_left_node_since
+from ....cluster.history.locations import has_left_node_since
 from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Machine
 from ....text.formatting import group_by, inflect, pluralize

@@ -22,7 +22,8 @@ from ....cluster.backups.backups import (
 )
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
-from ....cluster.history.lifetimes import existed_at, find_node_at, get_lifetime, was_on_node_at
+from ....cluster.history.lifetimes import existed_at, get_lifetime
+from ....cluster.history.locations import find_node_at, was_on_node_at
 from ....cluster.tasks.backup_targets import (
     DEFAULT_TARGET,
     LOCAL_TARGET,

@@ -15,7 +15,7 @@ from ....cluster.backups.backups import (
 from ....cluster.backups.record import BackupRecord, fetch_backup_record
 from ....cluster.backups.retention_conflicts import fetch_retention_conflicts
 from ....cluster.backups.runs import find_blocking_backup
-from ....cluster.history.lifetimes import find_node_at
+from ....cluster.history.locations import find_node_at
 from ....cluster.tasks.backup_targets import UNKNOWN_TARGET, Target
 from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from ....cluster.backups.backups import BackupJob
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup
-from ....cluster.history.lifetimes import find_node_at
+from ....cluster.history.locations import find_node_at
 from ....cluster.history.outages import probe_offline_at
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory

@@ -21,14 +21,12 @@ from ....cluster.guests.starts import (
     judge_start,
     list_starts_of_process,
 )
-from ....cluster.history.lifetimes import (
+from ....cluster.history.lifetimes import get_lifetime, list_lifetimes, may_be_former_machine
+from ....cluster.history.migrations import (
+    count_failed_migrations,
     find_start_on_target,
-    get_lifetime,
     has_failed_to_move,
-    list_lifetimes,
-    may_be_former_machine,
 )
-from ....cluster.history.migrations import count_failed_migrations
 from ....cluster.tasks.failure_reasons import fetch_failure_reason, normalize_error
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import (

@@ -1,6 +1,6 @@
 """Where to look for the cause of a stop that has no task: the node's memory and its journal."""
 
-from ....cluster.history.lifetimes import find_node_at
+from ....cluster.history.locations import find_node_at
 from ....cluster.history.stop_times import StopWindow
 from ....cluster.history.stops import Stop, StopCause
 from ....cluster.nodes.load import NODE_RRD_DAY, fetch_memory_before

@@ -7,7 +7,8 @@ from ....cluster.history.boots import (
     Boot,
     fetch_boots,
 )
-from ....cluster.history.lifetimes import existed_at, find_likely_node_at
+from ....cluster.history.lifetimes import existed_at
+from ....cluster.history.locations import find_likely_node_at
 from ....cluster.tasks.task_lists import TaskHistory
 from ....text.formatting import (
     format_command_advice,
