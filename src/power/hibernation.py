@@ -9,7 +9,7 @@ from ..cluster.guests.saved_memory import (
     has_saved_memory,
     is_memory_in_use,
 )
-from ..cluster.guests.starts import had_no_effect
+from ..cluster.tasks.task import had_no_effect
 from ..diagnostics.explanations.machines import describe_discarding, describe_leftover_memory
 from ..models import Machine, ProxmoxError
 from ..text.formatting import join_present

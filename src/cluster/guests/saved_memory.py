@@ -16,9 +16,9 @@ from ...transport.endpoints import PERMISSIONS
 from ...transport.permissions import has_privilege
 from ...transport.values import Row
 from ..history.lifetimes import LIFECYCLE_TYPES, get_lifetime
-from ..tasks.task import Task
+from ..tasks.task import Task, had_no_effect
 from ..tasks.task_lists import TaskHistory
-from .starts import MAX_UPTIME_LAG, had_no_effect
+from .starts import MAX_UPTIME_LAG
 
 HIBERNATION_LOCK = "suspended"
 SAVING_LOCK = "suspending"  # set with `vmstate`, before the memory is written

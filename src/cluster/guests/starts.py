@@ -15,11 +15,6 @@ from ..parsing import GuestStatus
 from ..tasks.task import ALREADY_RUNNING, Task, is_success
 
 LOCK_ERROR = re.compile("is locked|can't lock")  # on the machine, or on a storage
-ERRORS_WITHOUT_EFFECT = (
-    "start failed: QEMU exited with code",
-    "VM is locked",
-    "can't lock file '/var/lock/qemu-server/",  # a resume locks its storage after the guest has run
-)
 MAX_UPTIME_LAG = 15  # seconds, in /cluster/resources
 
 
@@ -69,11 +64,6 @@ def judge_start(machine: Machine, evidence: StartEvidence) -> StartResult:
 def has_qemu_responded(status: GuestStatus) -> bool:
     """Whether QEMU answered for this status/current response. `qmpstatus` does not show that."""
     return "running-qemu" in status
-
-
-def had_no_effect(exit_status: str | None) -> bool:
-    """Whether a VM's task has failed with an error which shows that it did not run the guest."""
-    return exit_status is not None and exit_status.startswith(ERRORS_WITHOUT_EFFECT)
 
 
 def list_starts_of_process(tasks: Iterable[Task], machine: Machine, now: float) -> list[Task]:

@@ -5,9 +5,11 @@ Each of these facts is derived only here. Rules, rows, the timeline and usage re
 - `boots`, `outages`: when a node booted, and when it shut down, went down or only lost its metrics.
 - `lifetimes`: which machine had an ID at a time, which tasks and backups are its own, and which
   tasks are steps of a migration or carry out an HA request.
+- `locations`, `migrations`: which node a machine was on, and whether a migration has moved it.
 - `clones`, `migrated_copies`: whether a machine is a new clone, or what a remote migration left.
 - `runs`: from when to when a machine ran on which node, and which task started or ended each run.
 - `stops`, `stop_times`: why a run ended and, if no task says so, between which two times.
+- `idle_stops`: whether a machine may have run until a stop that ended no run on record.
 - `initiators`: whether a shutdown was somebody's request, or a step of a backup or of a node.
 - `running_tasks`: whether a task that is still running explains why a machine is off.
 - `pauses`: when a VM may have been paused or frozen.

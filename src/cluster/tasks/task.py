@@ -16,6 +16,11 @@ ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
 KILLED_STATUS = "unexpected status"  # its process died without logging an exit status
 ALREADY_RUNNING = "already running"
+ERRORS_WITHOUT_EFFECT = (
+    "start failed: QEMU exited with code",
+    "VM is locked",
+    "can't lock file '/var/lock/qemu-server/",  # a resume locks its storage after the guest has run
+)
 GUEST_TYPE_BY_PREFIX = {kind.task: guest_type for guest_type, kind in KINDS.items()}
 QEMU_OPTIONS = re.compile(r" -id \d+ -name .*")
 COMMAND_FAILED = "' failed: "
@@ -147,6 +152,11 @@ def is_success(status: str) -> bool:
     Examples: "OK", "WARNINGS: 2", "VM 100 already running".
     """
     return status == "OK" or status.startswith("WARNINGS") or status.endswith(ALREADY_RUNNING)
+
+
+def had_no_effect(exit_status: str | None) -> bool:
+    """Whether a VM's task has failed with an error which shows that it did not run the guest."""
+    return exit_status is not None and exit_status.startswith(ERRORS_WITHOUT_EFFECT)
 
 
 def parse_task(row: TaskRow) -> Task:

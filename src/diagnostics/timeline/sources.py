@@ -2,37 +2,26 @@
 
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
-from itertools import takewhile
 
 from ...cluster.guests.excuses import fetch_excuse
 from ...cluster.guests.machines import ignore_backup_processes
-from ...cluster.guests.starts import had_no_effect
 from ...cluster.guests.unwanted_stops import (
     MAX_DATED_STOPS,
     fetch_machines_to_date,
     is_undated,
     is_unexplained_on_its_node,
 )
-from ...cluster.history.boots import fetch_boots, fetch_next_boot, probe_booting
+from ...cluster.history.boots import fetch_boots, probe_booting
 from ...cluster.history.ha import HaStart, fetch_ha_starts
-from ...cluster.history.lifetimes import (
-    LIVE_ARRIVAL_TYPES,
-    MAX_HA_DELAY,
-    Lifetime,
-    find_lifetime,
-    may_be_by_ha,
-)
+from ...cluster.history.idle_stops import probe_may_have_run
+from ...cluster.history.lifetimes import MAX_HA_DELAY, find_lifetime, may_be_by_ha
 from ...cluster.history.outages import Outage, fetch_outages
 from ...cluster.history.runs import Ending, fetch_run_history, fetch_runs
 from ...cluster.history.stop_times import RRD_TOLERANCE, StopWindow
 from ...cluster.history.stops import Stop, StopCause, fetch_earlier_stops, fetch_last_stops
 from ...cluster.history.stretches import choose_timeframes
 from ...cluster.tasks.task import Task
-from ...cluster.tasks.task_lists import (
-    TYPES_LEAVING_MACHINE_RUNNING,
-    TYPES_LEAVING_MACHINE_STOPPED,
-    TaskHistory,
-)
+from ...cluster.tasks.task_lists import TYPES_LEAVING_MACHINE_STOPPED, TaskHistory
 from ...models import Machine
 from ...text.times import DAY, HOUR
 from ...transport.endpoints import NODE_STATUS
@@ -102,24 +91,8 @@ def _link_machine_tasks(
         if task.type in TYPES_LEAVING_MACHINE_STOPPED:
             idle_tasks = fetch_run_history(scope.history, lifetime).idle_tasks
             if task in idle_tasks or (request or task) in late_stop_tasks:
-                entry.may_be_idle = _probe_may_have_run(scope.history, lifetime, task)
+                entry.may_be_idle = probe_may_have_run(scope.history, lifetime, task)
                 entry.is_idle = not entry.may_be_idle
-
-
-def _probe_may_have_run(history: TaskHistory, lifetime: Lifetime, stop: Task) -> bool:
-    """Whether a failed start or a live arrival may have left a machine running until a stop."""
-    last = None
-    for task in takewhile(lambda task: task != stop, lifetime.tasks):
-        if task.type in TYPES_LEAVING_MACHINE_RUNNING and not had_no_effect(task.status):
-            last = task if task.failed else None
-        elif task.type in LIVE_ARRIVAL_TYPES and task.succeeded:
-            last = task
-        elif task.type in TYPES_LEAVING_MACHINE_STOPPED and task.succeeded and task.guest_type:
-            last = None  # a request to HA has no guest type, and stops nothing
-    if not last:
-        return False
-    boot = fetch_next_boot(history, stop.node, last.start_time)
-    return not boot or boot.time > stop.start_time
 
 
 def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:
