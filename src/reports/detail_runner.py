@@ -101,7 +101,7 @@ def fetch_details(selection: Selection) -> Details:
     if selection.has_reboot_advice:
         workers.append(reader.api.submit(_run_advice_fetcher, prefetch_reboot_impact, selection))
     details.findings += run_rules(rules, selection.build_rule_context())
-    details.load += _list_remarks(details.findings, Trait.DESCRIBES_LOAD)
+    details.load_causes += _list_remarks(details.findings, Trait.DESCRIBES_LOAD)
     if not selection.has_many_machines:
         details.notes += _list_remarks(details.findings, Trait.DESCRIBES_BACKUPS)
     for worker in workers:

@@ -83,14 +83,17 @@ class Details:
     reboot_risks: list[str] = field(default_factory=list)
     reboot_outcomes: list[str] = field(default_factory=list)
     reboot_facts: list[str] = field(default_factory=list)
+    load_causes: list[str] = field(default_factory=list)  # what is busy, and who waits for it
     load: list[str] = field(default_factory=list)
+    disk_waits: list[float] = field(default_factory=list)  # of the machines now, as fractions
     timeline: list[Event] = field(default_factory=list)
     activity: list[str] = field(default_factory=list)  # notes on the timeline
     notes: list[str] = field(default_factory=list)
     unused_disks: list[str] = field(default_factory=list)  # one line per storage
     storage_totals: list[str] = field(default_factory=list)
     usage: list[str] = field(default_factory=list)
-    usage_tables: list[str] = field(default_factory=list)  # and a note on their waits
+    usage_tables: list[str] = field(default_factory=list)
+    table_disk_waits: list[float] = field(default_factory=list)  # the highest of each table
     peaks: list[str] = field(default_factory=list)
     resolution: int | None = None  # of the RRD data behind `usage` and `peaks`
 

@@ -4,7 +4,6 @@ from typing import NamedTuple
 
 from ..cluster.history.runs import fetch_runs
 from ..cluster.storage.storages import fetch_zfs_node_names
-from ..diagnostics.explanations.load import explain_high_disk_waits
 from ..diagnostics.rules.base import RuleContext, record_errors_as_unchecked
 from ..diagnostics.usage import rankings
 from ..diagnostics.usage.analysis import fetch_analysis, fetch_usage
@@ -130,7 +129,7 @@ def fetch_machine_usage(period: Span, selection: Selection) -> Details:
             details.update(machine, usage=usage)
 
     details.usage_tables += [table.text for table in tables]
-    details.usage_tables += explain_high_disk_waits(table.disk_wait for table in tables)
+    details.table_disk_waits += [table.disk_wait for table in tables]
     if len(measured) > 1:
         details.usage += rankings.describe_busiest_machines(measured, len(machines))
     if (where := selection.filters.node) and len(reader.nodes) > 1:
