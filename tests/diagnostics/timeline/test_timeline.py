@@ -644,3 +644,16 @@ def test_a_reboot_is_not_said_to_have_stopped_a_vm_that_may_never_have_run(fetch
         add_task_at(60, "startall", user=ROOT, uptime=20),
         set_boot_time(40),
     ) == ["18:00 pve1 rebooted."]
+
+
+def test_a_stop_that_may_have_been_idle_does_not_share_a_line_with_a_real_one(fetch_timeline):
+    assert fetch_timeline(
+        STOPPED,
+        add_task_at(-HOUR, "qmcreate", 100),
+        add_task_at(-HOUR, "qmstart", 101),
+        add_task_at(0, "qmstop", 101, seconds=0),
+        add_task_at(5, "qmstop", 100, seconds=0),
+    ) == [
+        "18:00 alice@pve force-stopped VM 101 (ignorer).",
+        "18:00 alice@pve asked to force-stop VM 100 (web).",
+    ]
