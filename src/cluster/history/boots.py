@@ -7,6 +7,7 @@ uptime.
 
 import math
 from collections.abc import Iterable
+from enum import Enum, auto
 from typing import NamedTuple
 
 from ...text.times import DAY, MINUTE
@@ -25,6 +26,15 @@ MAX_REBOOT_PAUSE = 5 * MINUTE  # from the end of the stopall task until the boot
 MAX_METRICS_DELAY = 3 * MINUTE  # pvestatd stops early in a node's shutdown
 # After the stopall task, HA stops its machines or moves them away, with no time limit.
 DEPARTURES = (Operation.MIGRATE, Operation.SHUTDOWN, Operation.STOP)
+
+
+class Prelude(Enum):
+    """What came before a boot."""
+
+    CRASH = auto()
+    REBOOT = auto()  # a shutdown that the boot followed at once
+    SHUTDOWN = auto()  # a bulk shutdown, during or after which the node may have crashed
+    UNKNOWN = auto()  # the node is new, or its earlier tasks are missing
 
 
 class Boot(NamedTuple):
@@ -48,6 +58,14 @@ class Boot(NamedTuple):
         if self.is_shutdown_unfinished:
             return True
         return bool(self.shutdown and self.time > self.shutdown.end_time + MAX_REBOOT_PAUSE)
+
+    @property
+    def prelude(self) -> Prelude:
+        if self.is_crash:
+            return Prelude.CRASH
+        if not self.shutdown:
+            return Prelude.UNKNOWN
+        return Prelude.SHUTDOWN if self.may_hide_crash else Prelude.REBOOT
 
 
 @once_per_call

@@ -230,7 +230,7 @@ def _build_action_key(entry: Entry) -> Hashable:
         # A line gives results only if each of its backups has some, so it could hide a good one.
         entry.failed and _has_good_result(entry),
         parent and (parent.type, parent.user, parent.node),
-        parent and parent.boot and parent.boot.may_hide_crash,
+        parent and parent.boot and parent.boot.prelude,
         # Names such as "sdb" only mean something together with their node. HA chooses a node.
         entry.node if type_info.subject not in ("", MACHINE_SUBJECT) or entry.is_ha_start else None,
         entry.vm_id if type_info.operation is Operation.CLONE else None,

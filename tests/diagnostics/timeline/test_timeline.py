@@ -657,3 +657,31 @@ def test_a_stop_that_may_have_been_idle_does_not_share_a_line_with_a_real_one(fe
         "18:00 alice@pve force-stopped VM 101 (ignorer).",
         "18:00 alice@pve asked to force-stop VM 100 (web).",
     ]
+
+
+def fail_start_at_boot(at, has_shut_down):
+    """Let pve1 boot at a time, and fail to start VM 102."""
+    if has_shut_down:
+        yield add_task_at(at - 40, "stopall", user=ROOT)
+    yield add_task_at(at + 20, "startall", user=ROOT, seconds=10, uptime=20)
+    yield add_task_at(at + 21, "qmstart", 102, ROOT, status="no space")
+    yield set_boot_time(at)
+
+
+@pytest.mark.parametrize(
+    ("shutdowns", "failures"),
+    [
+        ((True, True, True), ["failed 3 times, every 2 h during the reboot"]),
+        ((False, False, False), ["failed 3 times, every 2 h during the boot"]),
+        ((True, False, False), ["failed during the reboot", *["failed during the boot"] * 2]),
+    ],
+    ids=["reboots", "crashes", "a reboot and two crashes"],
+)
+def test_failed_starts_share_a_line_only_after_the_same_kind_of_boot(ask, shutdowns, failures):
+    boots = [
+        *fail_start_at_boot((number - 2) * 2 * HOUR, has_shut_down)
+        for number, has_shut_down in enumerate(shutdowns)
+    ]
+    first_boot = add_task_at(-20 * DAY, "startall", user=ROOT, uptime=20)
+    events = " ".join(event["text"] for event in ask(first_boot, *boots).data["timeline"])
+    assert re.findall(r"The start of VM 102 \(broken\) (.*?) of pve1", events) == failures
