@@ -4,7 +4,8 @@ import re
 from collections.abc import Collection
 
 from ..diagnostics.explanations.task_remarks import explain_successful_tasks
-from ..diagnostics.timeline.build import fetch_destroyed_machine_ids, fetch_timeline
+from ..diagnostics.timeline.build import fetch_timeline
+from ..diagnostics.timeline.names import fetch_destroyed_machine_ids
 from ..text.times import DAY
 from .period import fetch_period_timeline
 from .selection import MAX_MACHINES_WITH_FULL_HISTORY, Details, Selection

@@ -1,8 +1,9 @@
-"""The timeline's internal record of one action, such as a migration or a node's reboot."""
+"""The timeline's record of one occurrence of an action, such as a migration or a node's reboot."""
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 from enum import Enum, auto
+from typing import NamedTuple
 
 from ...cluster.history.boots import Boot
 from ...cluster.history.lifetimes import START_TYPES, Lifetime
@@ -36,6 +37,21 @@ class InferredEvent(Enum):
     RESTART_WITHOUT_TASK = auto()
 
 
+class Effect(Enum):
+    """What a task did, if it succeeded. The stop of a stopped VM ends with OK too."""
+
+    AS_REQUESTED = auto()
+    NONE = auto()  # the task found the machine stopped
+    UNKNOWN = auto()  # none, unless a failed start or a live arrival had left the machine running
+
+
+class Actor(NamedTuple):
+    """Who asked for an action. The fields are those of `Entry`."""
+
+    user: str | None
+    may_be_by_ha: bool
+
+
 LONG_ACTION_SECONDS = 15 * MINUTE
 # A node runs these at a random hour each night, so their failures have no fixed interval.
 DAILY_TASK_TYPES = ("aptupdate", "acmerenew")
@@ -54,22 +70,13 @@ class Entry:
         user: Who asked for the action, or None if nobody is known to have asked.
         is_managed: HA manages the machine now.
         may_be_by_ha: Either HA or root ran the task, and no log has shown which.
-        is_idle: The task found the machine stopped, and did nothing.
-        may_be_idle: The same, unless a failed start or a live arrival had left the machine running.
         is_waiting: The task is a backup that waits for another backup.
         min_rank: The rank of the failure or stop that this action ended.
-        may_have_more: Tasks of that time may be missing, and with them repetitions of the action.
         may_lack_steps: The action began before the oldest task that was read.
-        is_countable: False if the timeline itself has left out repetitions of the action.
-        has_omitted_boots: The node also booted within the line's time, without the machines.
         is_sample: The log of this entry was read in place of those of a long series of failures.
-        is_latest_backup: The timeline lacks older backups of the machines, but no later one.
         has_own_times: The times are those of the backups of a few selected machines.
-        has_failed_runs: The same backup job has failed, or had a failed thaw, since this run began.
         outlasts_period: The node was still down at the end of the timeline's period.
         former_machine: The machine that was acted on, if it has been destroyed since.
-        machine_name: How the timeline names the machine. An ID can have several names if tasks are
-            missing, because it may have been reused.
         window: The bounds of `time`, if that is an estimate.
         outage: The outage that a NODE_LOSS began.
         listed_after: The start of the last task that must be listed before this entry.
@@ -82,7 +89,6 @@ class Entry:
         lost_node: The node from which HA recovered the machine.
         job: The name of the backup job, if it is known.
         error: Why the task failed, in Proxmox's words.
-        failed_vm_id: The machine of a backup job that `error` is about.
     """
 
     type: str | InferredEvent
@@ -94,21 +100,14 @@ class Entry:
     user: str | None = None
     is_managed: bool = False
     may_be_by_ha: bool = False
-    is_idle: bool = False
-    may_be_idle: bool = False
+    effect: Effect = Effect.AS_REQUESTED
     is_waiting: bool = False
     min_rank: Importance = Importance.ROUTINE
-    may_have_more: bool = False
     may_lack_steps: bool = False
-    is_countable: bool = True
-    has_omitted_boots: bool = False
     is_sample: bool = False
-    is_latest_backup: bool = False
     has_own_times: bool = False
-    has_failed_runs: bool = False
     outlasts_period: bool = False
     former_machine: Lifetime | None = None
-    machine_name: str = ""
     window: StopWindow | None = None
     outage: Outage | None = None
     listed_after: int = 0
@@ -123,11 +122,20 @@ class Entry:
     backup: BackupLog | None = None
     job: str = ""
     error: str = ""
-    failed_vm_id: int | None = None
+
+    @property
+    def actor(self) -> Actor:
+        return Actor(self.user, self.may_be_by_ha)
 
     @property
     def failed(self) -> bool:
         return bool(self.error)
+
+    @property
+    def failed_vm_id(self) -> int | None:
+        """The first machine whose backup has an error."""
+        results = self.backup.results if self.backup else {}
+        return next((vm_id for vm_id, result in results.items() if result.error), None)
 
     @property
     def has_thaw_error(self) -> bool:
@@ -153,6 +161,11 @@ class Entry:
         if self.window:
             return self.window.earliest, self.window.latest
         return self.time, self.end_time
+
+    @property
+    def is_exact(self) -> bool:
+        """False if only a range of times is known."""
+        return not self.window or self.window.is_exact
 
     @property
     def is_measurement(self) -> bool:
@@ -202,7 +215,8 @@ class Entry:
     def importance(self) -> Importance:
         if self.task is None or isinstance(self.type, InferredEvent):
             return Importance.LOSS if self.type in NODE_OUTAGE_TYPES else Importance.DISRUPTION
-        importance = Importance.ROUTINE if self.is_idle else self.task.type_info.importance
+        is_idle = self.effect is Effect.NONE
+        importance = Importance.ROUTINE if is_idle else self.task.type_info.importance
         has_error = self.failed or self.has_thaw_error
         return max(importance, Importance.DISRUPTION) if has_error else importance
 

@@ -19,6 +19,7 @@ from ...cluster.tasks.task_types import Operation
 from ...cluster.tasks.vzdump_log import BackupLog
 from ...transport.endpoint import NO_GAP, Endpoint
 from .entry import Entry
+from .line import Line
 from .scope import TimelineScope
 
 MAX_LOG_REQUESTS = 20  # per call
@@ -88,24 +89,25 @@ class LogReader:
         for task, log in self.fetch_backup_logs(list(failed)[-MAX_FAILED_BACKUP_LOGS:]).items():
             self._add_backup_log(failed[task], log)
 
-    def fetch_entry_details(self, groups: Iterable[list[Entry]]) -> None:
+    def fetch_entry_details(self, lines: Iterable[Line]) -> None:
         """Fetch task logs and add their details to the timeline entries.
 
-        The groups are handled in order, until the request limit is reached.
+        The lines are handled in order, until the request limit is reached.
         """
         entries: dict[Task, Entry] = {}
         skipped: dict[Task, Entry] = {}
-        for group in groups:
-            members = [*filter(_may_need_log, group), *_list_migrations_with_unknown_target(group)]
+        for line in lines:
+            members = [entry for entry in line.entries if _may_need_log(entry)]
+            members += _list_migrations_with_unknown_target(line)
             wanted = {entry.task: entry for entry in members if entry.task}
             counted = [task for task in wanted if not self._is_latest_backup_job(task)]
-            # Fetch all of a group's logs or none. Entries with different details would no longer
-            # share one line of the timeline. A long series of daily failures gets its last error.
+            # Fetch all of a line's logs or none. Entries with different details would no longer
+            # share the line. A long series of daily failures gets its last error.
             if not counted or self.reserve_requests(
                 counted, spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
             ):
                 entries |= wanted
-            elif group[-1].is_daily_failure and self.reserve_requests(
+            elif line.is_daily_failure and self.reserve_requests(
                 counted[-1:], spare=LOG_REQUESTS_FOR_DESTROYED_MACHINES
             ):
                 entries[counted[-1]] = wanted[counted[-1]]
@@ -119,8 +121,8 @@ class LogReader:
         )
         for task, log in self.fetch_backup_logs(backups).items():
             self._add_backup_log(entries[task], log)
-        for task, lines in self._fetch_log_lines(others).items():
-            _add_log_details(entries[task], task, lines)
+        for task, log_lines in self._fetch_log_lines(others).items():
+            _add_log_details(entries[task], task, log_lines)
         self._add_failed_thaws(skipped)
 
     def _add_failed_thaws(self, entries: dict[Task, Entry]) -> None:
@@ -215,7 +217,6 @@ class LogReader:
 
 def _add_backup_error(entry: Entry, log: BackupLog) -> None:
     """Replace a failed task's exit status with the first machine's error, or with the job's."""
-    entry.failed_vm_id = next((id_ for id_, result in log.results.items() if result.error), None)
     if not log.task.failed:
         return
     if entry.failed_vm_id:
@@ -234,15 +235,14 @@ def _may_need_log(entry: Entry) -> bool:
     )
 
 
-def _list_migrations_with_unknown_target(group: list[Entry]) -> list[Entry]:
+def _list_migrations_with_unknown_target(line: Line) -> list[Entry]:
     """Return the migrations within a bulk migration whose target node is not known yet.
 
     An offline migration runs no task on the target node, so only its log names that node.
     """
-    subtasks = (subtask for entry in group for subtask in entry.subtasks)
     return [
         subtask
-        for subtask in subtasks
+        for subtask in line.subtasks
         if subtask.type in MIGRATION_TYPES and not subtask.target_node
     ]
 

@@ -1,6 +1,6 @@
 """Finds the name that a machine had at the time of an event. The machine may no longer exist."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from ...cluster.history.lifetimes import Lifetime, find_lifetime, may_be_former_machine
 from ...cluster.history.runs import fetch_backups
@@ -12,6 +12,7 @@ from .logs import LogReader
 from .scope import TimelineScope
 
 MAX_BACKUP_LOGS_PER_NAME = 2  # how many backup logs to search for the name of a destroyed machine
+DESTROY_TYPES = ("qmdestroy", "vzdestroy")
 
 
 class MachineNames:
@@ -26,7 +27,7 @@ class MachineNames:
             for vm_id in (entry.vm_id, entry.details.new_vm_id)
             if vm_id
         )
-        self._former_names = fetch_former_names(scope.history, filter(None, lifetimes), logs)
+        self._former_names = _fetch_former_names(scope.history, filter(None, lifetimes), logs)
 
     def format(self, vm_id: int, entry: Entry) -> str:
         """Name a machine that an entry mentions. Examples: VM 100 (web), CT 102, machine 103."""
@@ -52,7 +53,23 @@ class MachineNames:
         return find_lifetime(self._scope.history, vm_id, time, entry.task)
 
 
-def fetch_former_names(
+def fetch_destroyed_machine_ids(history: TaskHistory, matches: Callable[[str], bool]) -> list[int]:
+    """Return the IDs of the destroyed machines whose name satisfies `matches`, newest first.
+
+    The name of a destroyed machine is only known from the logs of its backups.
+    """
+    deletions = history.list_tasks_active_since(0, DESTROY_TYPES)
+    lifetimes = (
+        find_lifetime(history, task.vm_id, task.start_time, task)
+        for task in reversed(deletions)
+        if task.vm_id
+    )
+    logs = LogReader(TimelineScope(history.reader, history, {}, 0, history.reader.now))
+    names = _fetch_former_names(history, filter(None, lifetimes), logs)
+    return [lifetime.vm_id for lifetime, name in names.items() if matches(name)]
+
+
+def _fetch_former_names(
     history: TaskHistory, lifetimes: Iterable[Lifetime], logs: LogReader
 ) -> dict[Lifetime, str]:
     """Look up the names of the destroyed machines among `lifetimes` in their backup logs."""

@@ -1,8 +1,9 @@
 """Formats the users, machines, nodes, counts and errors in the timeline's sentences."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 
+from ...cluster.history.lifetimes import START_TYPES
 from ...cluster.tasks.task import HA_OR_ROOT
 from ...cluster.tasks.task_types import Importance
 from ...text.formatting import (
@@ -10,6 +11,7 @@ from ...text.formatting import (
     SHOW_DAYS_FROM,
     format_duration,
     format_repeat_count,
+    group_by,
     inflect,
     join_truncated,
     pluralize,
@@ -17,10 +19,12 @@ from ...text.formatting import (
 from ...text.names import join_or_count
 from ...text.sanitize import quote
 from ...text.times import DAY, HOUR, MINUTE
-from .entry import Entry
-from .merging import EntryGroup, find_irregular_subjects, find_regular_interval
+from .action import MachineEvent
+from .entry import Actor, Entry
+from .line import Line
 from .names import MachineNames
 from .scope import TimelineScope
+from .series import find_regular_interval
 
 MAX_NAMES_IN_ROUTINE_EVENT = 4  # a routine action on more machines or nodes only counts them
 PHRASE_BY_INTERVAL = {HOUR: "once an hour", DAY: "once a day", 7 * DAY: "once a week"}
@@ -48,16 +52,20 @@ class NameFormatter:
     def is_today(self, time: float) -> bool:
         return self.times.to_local(time).date() == self.times.to_local(self.times.now).date()
 
-    def format_actor(self, entry: Entry) -> str:
-        """Name who requested an entry's action: a user, an API token or HA."""
-        if entry.user is None:
+    def format_actor(self, actor: Actor) -> str:
+        """Name who requested an action: a user, an API token or HA."""
+        if actor.user is None:
             return "HA"
-        if entry.may_be_by_ha:
+        if actor.may_be_by_ha:
             return HA_OR_ROOT
-        if not entry.user:
+        if not actor.user:
             return "An unknown user"
-        is_own_token = entry.user == self._token_id
-        return f"{entry.user}{' (this server)' if is_own_token else ''}"
+        is_own_token = actor.user == self._token_id
+        return f"{actor.user}{' (this server)' if is_own_token else ''}"
+
+    def format_machine(self, entry: Entry) -> str:
+        """Name an entry's machine, or return "" if it has none."""
+        return self._names.format(entry.vm_id, entry) if entry.vm_id else ""
 
     def format_machines(self, entries: list[Entry]) -> str:
         """List the machines of timeline entries by name.
@@ -86,11 +94,12 @@ class NameFormatter:
         return [name for _, name in sorted(names)]
 
 
-def format_nodes(group: EntryGroup) -> str:
-    nodes = sorted({entry.node for entry in group})
-    if len(nodes) > MAX_NAMES_IN_ROUTINE_EVENT and group[0].importance < Importance.DISRUPTION:
-        return pluralize(len(nodes), "node")
-    return join_truncated(nodes)
+def format_nodes(entries: list[Entry]) -> str:
+    nodes = sorted({entry.node for entry in entries})
+    if len(nodes) <= MAX_NAMES_IN_ROUTINE_EVENT:
+        return join_truncated(nodes)
+    is_routine = all(entry.importance < Importance.DISRUPTION for entry in entries)
+    return pluralize(len(nodes), "node") if is_routine else join_truncated(nodes)
 
 
 def format_migration_route(migrations: list[Entry]) -> str:
@@ -98,47 +107,40 @@ def format_migration_route(migrations: list[Entry]) -> str:
 
     The source or the target is omitted if it is ambiguous.
     """
-    sources = {entry.node for entry in migrations}
+    sources = sorted({entry.node for entry in migrations})
     targets = sorted({entry.target_node for entry in migrations})
-    source = f" from {migrations[0].node}" if len(sources) == 1 else ""
+    source = f" from {sources[0]}" if len(sources) == 1 else ""
     is_unambiguous = "" not in targets and (len(targets) == 1 or source)
     return source + (f" to {join_truncated(targets)}" if is_unambiguous else "")
 
 
-def format_repetitions(group: EntryGroup) -> str:
+def format_repetitions(formatter: NameFormatter, line: Line) -> str:
     """Say how often an action was repeated. Example: " 4 times, once an hour"."""
+    # An ID can have several names if tasks are missing, because it may have been reused.
     subjects = {
-        (entry.subject, entry.machine_name, entry.details.new_vm_id, entry.details.item)
-        for entry in group
+        (e.subject, formatter.format_machine(e), e.details.new_vm_id, e.details.item)
+        for e in line.entries
     }
-    if len(subjects) == len(group):
+    if len(subjects) == len(line.entries):
         return ""
-    count = format_count(len(group), group)
-    if len(subjects) > 1 and _is_estimated_stop(group[0]):
+    count = format_count(len(line.entries), line)
+    if len(subjects) > 1 and _is_estimated_stop(line):
         return f"{count} in total"
     if len(subjects) > 1:
-        return f" ({count.strip()} in total)" if group[0].is_countable else ""
-    interval = None if group[0].has_omitted_boots else find_regular_interval(group)
+        return f" ({count.strip()} in total)" if line.is_countable else ""
+    interval = None if line.has_omitted_boots else find_regular_interval(line.entries)
     return f"{count}, {_format_interval(interval)}" if interval else count
 
 
-def format_exceptions(group: EntryGroup, steps: list[Entry]) -> str:
-    """Say if the machines of these steps were not part of each of a line's actions."""
-    subjects = {step.subject for step in steps}
-    if subjects.isdisjoint(find_irregular_subjects(group)):
-        return ""
-    return f", but not {inflect(subjects, 'every time', 'every machine every time')}"
-
-
-def format_count(count: int, group: EntryGroup) -> str:
-    if count > 1 and not group[0].is_countable:
+def format_count(count: int, line: Line) -> str:
+    if count > 1 and not line.is_countable:
         # Without a number, the times of several stops would read as the bounds of one.
-        return f" {count} or more times" if _is_estimated_stop(group[0]) else " repeatedly"
-    return format_repeat_count(count, group[0].may_have_more)
+        return f" {count} or more times" if _is_estimated_stop(line) else " repeatedly"
+    return format_repeat_count(count, line.may_have_more)
 
 
-def _is_estimated_stop(entry: Entry) -> bool:
-    return bool(entry.window and entry.vm_id)
+def _is_estimated_stop(line: Line) -> bool:
+    return isinstance(line.action, MachineEvent) and line.action.is_estimate
 
 
 def _format_interval(seconds: float) -> str:
@@ -149,11 +151,35 @@ def _format_interval(seconds: float) -> str:
     return f"every {format_duration(round(seconds / unit) * unit)}"
 
 
+def format_exceptions(line: Line, steps: list[Entry]) -> str:
+    """Say if the machines of these steps were not part of each of a line's actions."""
+    subjects = {step.subject for step in steps}
+    if subjects.isdisjoint(_find_irregular_subjects(line)):
+        return ""
+    return f", but not {inflect(subjects, 'every time', 'every machine every time')}"
+
+
+def _find_irregular_subjects(line: Line) -> set[Hashable]:
+    """Return the machines that only some of a node's reboots or bulk actions stopped or started."""
+    irregular: set[Hashable] = set()
+    for entries in group_by(line.entries, lambda entry: entry.node).values():
+        all_steps = {*_identify_steps(entry.subtasks) for entry in entries}
+        for entry in entries:
+            if not entry.may_lack_steps:
+                missing = all_steps - _identify_steps(entry.subtasks + entry.earlier_steps)
+                irregular.update(subject for subject, _ in missing)
+    return irregular
+
+
+def _identify_steps(steps: list[Entry]) -> set[tuple[Hashable, bool]]:
+    return {(step.subject, step.type in START_TYPES) for step in steps}
+
+
 def format_error(errors: Sequence[str]) -> str:
     """Quote the last error message, and label it "last error" if the messages differ."""
     label = "" if len(set(errors)) == 1 else "; last error"
     return f"{label}: {quote(errors[-1])}"
 
 
-def format_task_error(group: EntryGroup) -> str:
-    return format_error([entry.error for entry in group])
+def format_task_error(line: Line) -> str:
+    return format_error([entry.error for entry in line.entries])

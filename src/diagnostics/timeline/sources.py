@@ -26,7 +26,7 @@ from ...models import Machine
 from ...text.times import DAY, HOUR
 from ...transport.endpoints import NODE_STATUS
 from ..explanations.stops import describe_late_stop
-from .entry import LONG_ACTION_SECONDS, Entry, InferredEvent
+from .entry import LONG_ACTION_SECONDS, Effect, Entry, InferredEvent
 from .scope import TimelineScope
 from .subtasks import BULK_TYPES, attach_subtask, attach_subtasks
 
@@ -91,8 +91,8 @@ def _link_machine_tasks(
         if task.type in TYPES_LEAVING_MACHINE_STOPPED:
             idle_tasks = fetch_run_history(scope.history, lifetime).idle_tasks
             if task in idle_tasks or (request or task) in late_stop_tasks:
-                entry.may_be_idle = probe_may_have_run(scope.history, lifetime, task)
-                entry.is_idle = not entry.may_be_idle
+                may_have_run = probe_may_have_run(scope.history, lifetime, task)
+                entry.effect = Effect.UNKNOWN if may_have_run else Effect.NONE
 
 
 def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:

@@ -23,7 +23,7 @@ from ...cluster.history.runs import MAX_RESTART_DELAY
 from ...cluster.tasks.task import ROOT_USER
 from ...text.formatting import group_by
 from ...text.times import MINUTE
-from .entry import Entry, InferredEvent
+from .entry import Effect, Entry, InferredEvent
 
 CREATION_TASK_TYPES = (*ORIGIN_TYPES, "qmrollback", "vzrollback")
 HA_REQUEST_TYPES = ("hastart", "hastop", "hashutdown", "hamigrate")
@@ -147,5 +147,5 @@ def attach_subtask(parent: Entry, subtask: Entry) -> None:
     subtask.parent = parent
     if subtask.type == "stopall" and subtask.error == STOPALL_INTERRUPTED_STATUS:
         subtask.error = ""
-    if not (subtask.failed or subtask.is_idle or subtask.may_be_idle):
+    if not subtask.failed and subtask.effect is Effect.AS_REQUESTED:
         parent.subtasks.append(subtask)

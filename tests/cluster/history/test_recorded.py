@@ -4,7 +4,9 @@ import re
 
 import pytest
 
+from src.diagnostics.timeline.action import build_action
 from src.diagnostics.timeline.entry import InferredEvent
+from src.diagnostics.timeline.line import Line
 from tests.support.periods import PERIOD_NAMES, build_other_call, build_period_scenarios
 from tests.support.replay import load_recording
 from tests.support.states import STATE_NAMES, build_scenarios
@@ -39,9 +41,7 @@ def find_subjects(lines, phrase):
 
 @pytest.mark.parametrize("name", STATE_NAMES + PERIOD_NAMES)
 def test_the_problems_agree_with_the_timeline(monkeypatch, name):
-    monkeypatch.setattr(
-        "src.diagnostics.timeline.build.group_and_limit_entries", list_inferred_events
-    )
+    monkeypatch.setattr("src.diagnostics.timeline.build.merge_entries", list_inferred_events)
     overview = build_other_call(load_scenarios(name)[-1], "list_infrastructure")
     data = run_scenario(overview, monkeypatch)[0].data
     events = [event["text"] for event in data["timeline"]]
@@ -55,7 +55,8 @@ def test_the_problems_agree_with_the_timeline(monkeypatch, name):
 
 def list_inferred_events(entries, limit):
     """Replace the timeline's limit, which would hide some of the events to compare."""
-    return [[entry] for entry in entries if isinstance(entry.type, InferredEvent)], []
+    events = [entry for entry in entries if isinstance(entry.type, InferredEvent)]
+    return [Line(build_action(entry), [entry], entry.rank) for entry in events], []
 
 
 def test_a_stop_after_a_start_that_was_logged_as_failed_is_the_last_stop(replay_call):
