@@ -2,7 +2,7 @@
 
 import re
 from enum import Enum, IntEnum, auto
-from functools import partial
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from ...text.sanitize import quote, sanitize
@@ -250,6 +250,7 @@ OPERATION_BY_TYPE = {
 }
 
 
+@lru_cache(maxsize=8192)  # a timeline looks up each of its tasks several times
 def look_up_task_type(name: str, task_id: str) -> TaskType:
     """Return the description of a task type, or a generic one if the type is unknown."""
     if known := TASK_TYPES.get(f"{name}:{task_id}") or TASK_TYPES.get(name):

@@ -103,11 +103,12 @@ def _is_countable(scope: TimelineScope, logs: LogReader, line: Line, omissions: 
 
 def _is_repeated_among(line: Line, others: list[Entry]) -> bool:
     """Whether other entries repeat a line's action within its time."""
+    start, end = line.time, line.last_time
+    candidates = [entry for entry in others if start <= entry.time <= end]
+    if len(line.entries) == 1 or not candidates:
+        return False
     keys = set(map(_identify_repetition, line.entries))
-    return len(line.entries) > 1 and any(
-        _identify_repetition(entry) in keys and line.time <= entry.time <= line.last_time
-        for entry in others
-    )
+    return not keys.isdisjoint(map(_identify_repetition, candidates))
 
 
 def _identify_repetition(entry: Entry) -> Hashable:

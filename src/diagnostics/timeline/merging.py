@@ -57,8 +57,9 @@ def _merge_all_repetitions(entries: list[Entry]) -> list[Line]:
 
 def _equalize_ranks(repeats: list[Entry]) -> None:
     """Give the repetitions for one machine or backup job one rank, so that they share a line."""
+    importance = repeats[0].importance  # it depends only on the action
     for group in group_by(repeats, lambda entry: entry.is_backup_job or entry.subject).values():
-        rank = max(entry.rank for entry in group)
+        rank = max(importance, *(entry.min_rank for entry in group))
         for entry in group:
             entry.min_rank = rank
 
