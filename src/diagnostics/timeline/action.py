@@ -27,7 +27,7 @@ class ParentTask(NamedTuple):
 
     type: str
     label: str
-    user: str | None
+    actor: Actor
     node: str
     is_backup_job: bool
 
@@ -37,6 +37,7 @@ class ParentEvent(NamedTuple):
 
     node: str
     prelude: Prelude | None  # None for a shutdown that no boot has followed
+    is_before_boot: bool  # false for a reboot, which covers the steps on both sides
 
 
 class TaskAction(NamedTuple):
@@ -44,6 +45,7 @@ class TaskAction(NamedTuple):
 
     Attributes:
         has_machine: The task acted on one machine.
+        bulk_type: The type of a bulk action, which shows whether it covers a node or the cluster.
         is_ha_request: The task is a request that HA has not carried out.
         is_through_ha: HA ran the task on the actor's request.
         is_ha_start: HA may have started the machine on its own.
@@ -57,7 +59,7 @@ class TaskAction(NamedTuple):
     type_info: TaskType
     actor: Actor
     has_machine: bool
-    is_bulk: bool
+    bulk_type: str
     is_ha_request: bool
     is_through_ha: bool
     is_ha_start: bool
@@ -164,25 +166,28 @@ def _build_task_action(entry: Entry, task: Task) -> TaskAction:
         type_info=type_info,
         actor=entry.actor,
         has_machine=entry.vm_id is not None,
-        is_bulk=task.type in BULK_TYPES,
+        bulk_type=task.type if task.type in BULK_TYPES else "",
         is_ha_request=task.type in HA_REQUEST_TYPES,
         is_through_ha=entry.request is not None,
         is_ha_start=entry.is_ha_start,
         includes_start=task.type in CREATION_TASK_TYPES and bool(entry.subtasks),
         effect=entry.effect,
-        is_running=task.is_running,
+        is_running=entry.is_running,
         failed=entry.failed,
         error=_normalize_error(entry, task),
-        parent=_build_parent(entry.parent) if entry.parent else None,
+        parent=_build_parent(entry.parent, task) if entry.parent else None,
         node=entry.node if needs_node else "",
         cloned_vm_id=entry.vm_id if type_info.operation is Operation.CLONE else None,
     )
 
 
-def _build_parent(parent: Entry) -> ParentTask | ParentEvent:
+def _build_parent(parent: Entry, step: Task) -> ParentTask | ParentEvent:
     if task := parent.task:
-        return ParentTask(task.type, task.label, parent.user, parent.node, parent.is_backup_job)
-    return ParentEvent(parent.node, parent.boot.prelude if parent.boot else None)
+        return ParentTask(task.type, task.label, parent.actor, parent.node, parent.is_backup_job)
+    if not (boot := parent.boot):
+        return ParentEvent(parent.node, None, is_before_boot=False)
+    is_before_boot = boot.prelude is not Prelude.REBOOT and step.start_time < boot.up_since
+    return ParentEvent(parent.node, boot.prelude, is_before_boot)
 
 
 def _build_backup_action(entry: Entry, task: Task) -> BackupAction:
@@ -192,7 +197,7 @@ def _build_backup_action(entry: Entry, task: Task) -> BackupAction:
         job=entry.job,
         is_for_one_machine=entry.vm_id is not None and not entry.is_backup_job,
         is_waiting=entry.is_waiting,
-        is_running=task.is_running,
+        is_running=entry.is_running,
         failed=entry.failed,
         error=_normalize_error(entry, task),
         is_partial_success=entry.failed and any(result.is_good for result in results),

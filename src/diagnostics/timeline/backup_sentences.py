@@ -53,7 +53,7 @@ def describe_backups(formatter: NameFormatter, line: Line, action: BackupAction)
     if late_failures := [result for result in results if result.is_complete and result.error]:
         names = f" for {_format_machine_names(formatter, late_failures)}" if results[1:] else ""
         text += f"; a step after the backup failed{names}{_format_errors(late_failures)}"
-    if line.entries[0].is_running:
+    if action.is_running:
         return text + STILL_RUNNING_SUFFIX
     if action.failed and not any(result.error for result in results):
         return f"{text}; then the task failed{format_task_error(line)}"
@@ -155,18 +155,17 @@ def _describe_backups_without_results(
     storage = _format_storage(line, action)
     place = storage + _format_nodes(formatter, line)
     names_machines = all(entry.vm_id for entry in line.entries)
-    is_running = line.entries[0].is_running
     if action.is_waiting:
         subject = f" of {formatter.format_machines(line.entries)}" if names_machines else ""
         return f"{title}{subject}{place} is waiting for another backup to finish"
     if names_machines:
         verb = "failed to back up" if action.failed else "backed up"
-        verb = "began to back up" if is_running else verb
+        verb = "began to back up" if action.is_running else verb
         machines = formatter.format_machines(line.entries)
         count = format_repetitions(formatter, line)
-        state = STILL_RUNNING_SUFFIX if is_running else error
+        state = STILL_RUNNING_SUFFIX if action.is_running else error
         return f"{_format_initiator(formatter, action)} {verb} {machines}{storage}{count}{state}"
-    if is_running:
+    if action.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
     if action.failed:
         return f"{title}{place} failed{_format_run_count(line)}{error}"
@@ -198,8 +197,7 @@ def _format_title(formatter: NameFormatter, line: Line, action: BackupAction) ->
     is_single = not _format_run_count(line)
     if action.is_job:
         return _format_initiator(formatter, action) if action.job or is_single else "Backup jobs"
-    first = line.entries[0]
-    if first.backup and first.backup.command:
+    if all(entry.backup and entry.backup.command for entry in line.entries):
         noun = "A manual backup" if is_single else "Manual backups"
     else:  # it may be a job's run for one machine
         noun = "A backup" if is_single else "Backups"

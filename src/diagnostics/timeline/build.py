@@ -6,6 +6,7 @@ from typing import NamedTuple
 from ...cluster.tasks.task_lists import TaskHistory
 from ...models import Event, Machine
 from ...text.times import HOUR
+from .action import Action, BackupAction, ParentTask, TaskAction
 from .backup_runs import mark_failed_runs, mark_latest_backup, may_omit_backups
 from .backup_steps import detach_unrelated_subtasks
 from .completeness import mark_incomplete_lines
@@ -159,15 +160,24 @@ def _build_events(formatter: NameFormatter, lines: list[Line]) -> list[Event]:
 
 
 def _build_event(line: Line, text: str) -> Event:
-    first = line.entries[0]
-    actor = (first.parent or first).actor
-    is_running = any(entry.is_running for entry in line.entries)
+    is_running = line.action.is_running
     return Event(
         time=line.time,
         end_time=None if is_running else line.end_time,
-        node=first.node,
-        user=None if actor.may_be_by_ha else actor.user or None,
+        node=line.entries[0].node,
+        user=_find_user(line.action),
         vm_ids=sorted({*entry.vm_ids for entry in line.entries}),
         succeeded=None if is_running and not line.failed else not line.failed,
         text=text,
     )
+
+
+def _find_user(action: Action) -> str | None:
+    """Return the user who certainly asked for an action, or for the one that it was a step of."""
+    match action:
+        case TaskAction(parent=ParentTask(actor=actor)):
+            return actor.certain_user
+        case TaskAction(parent=None, actor=actor) | BackupAction(actor=actor):
+            return actor.certain_user
+        case _:
+            return None

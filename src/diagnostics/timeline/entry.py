@@ -51,6 +51,10 @@ class Actor(NamedTuple):
     user: str | None
     may_be_by_ha: bool
 
+    @property
+    def certain_user(self) -> str | None:
+        return None if self.may_be_by_ha else self.user or None
+
 
 LONG_ACTION_SECONDS = 15 * MINUTE
 # A node runs these at a random hour each night, so their failures have no fixed interval.

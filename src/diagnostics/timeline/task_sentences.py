@@ -28,7 +28,7 @@ def describe_tasks(formatter: NameFormatter, line: Line, action: TaskAction) -> 
     """Say who ran a line's tasks, on what, and how they ended."""
     if action.parent:
         return _describe_failed_steps(formatter, line, action, action.parent)
-    if action.is_bulk:
+    if action.bulk_type:
         return _describe_bulk_actions(formatter, line, action)
     return _describe_single_tasks(formatter, line, action)
 
@@ -57,8 +57,8 @@ def _describe_single_tasks(formatter: NameFormatter, line: Line, action: TaskAct
 
 def _may_be_idle_reboot(line: Line) -> bool:
     """Whether no start followed a VM's reboot, and a missing task may have stopped the VM first."""
-    oldest = line.entries[0]
-    return line.may_have_more and oldest.type == "qmreboot" and not oldest.subtasks
+    lacks_start = any(entry.type == "qmreboot" and not entry.subtasks for entry in line.entries)
+    return lacks_start and line.may_have_more
 
 
 def _format_verb_phrase(formatter: NameFormatter, line: Line, action: TaskAction) -> str:
@@ -113,43 +113,39 @@ def _describe_failed_steps(
 ) -> str:
     subject = f" of {formatter.format_machines(line.entries)}" if action.has_machine else ""
     count = format_repetitions(formatter, line)
-    context = _format_context(formatter, line, parent)
+    context = _format_context(formatter, parent)
     return f"The {action.type_info.label}{subject} failed{count} {context}{format_task_error(line)}"
 
 
-def _format_context(formatter: NameFormatter, line: Line, parent: ParentTask | ParentEvent) -> str:
-    first = line.entries[0]
-    first_parent = first.parent or first
+def _format_context(formatter: NameFormatter, parent: ParentTask | ParentEvent) -> str:
     if isinstance(parent, ParentTask):
-        actor = "" if parent.is_backup_job else f" by {formatter.format_actor(first_parent.actor)}"
+        actor = "" if parent.is_backup_job else f" by {formatter.format_actor(parent.actor)}"
         return f"during a {parent.label}{actor}"
     if parent.prelude is None:
         return f"during the shutdown of {parent.node}"
     if parent.prelude is Prelude.REBOOT:
         return f"during the reboot of {parent.node}"
-    if first.task and first_parent.boot and first.task.start_time < first_parent.boot.up_since:
+    if parent.is_before_boot:
         return f"before the boot of {parent.node}"
     return f"during the boot of {parent.node}"
 
 
 def _describe_bulk_actions(formatter: NameFormatter, line: Line, action: TaskAction) -> str:
-    first = line.entries[0]
     type_info = action.type_info
     actor = formatter.format_actor(action.actor)
     steps = line.subtasks
     count = len(line.entries)
     label = f"a {type_info.label}" if count == 1 else f"{count} {type_info.label}s"
     route = format_migration_route(steps) if any(step.target_node for step in steps) else ""
-    if not route and first.type not in CLUSTER_BULK_TYPES:
+    if not route and action.bulk_type not in CLUSTER_BULK_TYPES:
         label += f" on {format_nodes(line.entries)}"
-    is_running = first.is_running
-    state = STILL_RUNNING_SUFFIX if is_running else ""
-    if is_running and first.type == "stopall" and action.actor.user == ROOT_USER:
+    state = STILL_RUNNING_SUFFIX if action.is_running else ""
+    if action.is_running and action.bulk_type == "stopall" and action.actor.user == ROOT_USER:
         state += ", and the node itself may be shutting down"
     if action.failed:
         state = f"; the task failed{format_task_error(line)}"
     if not steps:
-        return f"{actor} {'began' if is_running else 'ran'} {label}{state}"
+        return f"{actor} {'began' if action.is_running else 'ran'} {label}{state}"
     phrase = type_info.phrase.format(formatter.format_machines(steps)) + route
-    phrase = f"began to {phrase}" if is_running else type_info.to_past_tense(phrase)
+    phrase = f"began to {phrase}" if action.is_running else type_info.to_past_tense(phrase)
     return f"{actor} {phrase} in {label}{format_exceptions(line, steps)}{state}"

@@ -685,3 +685,41 @@ def test_failed_starts_share_a_line_only_after_the_same_kind_of_boot(ask, shutdo
     first_boot = add_task_at(-20 * DAY, "startall", user=ROOT, uptime=20)
     events = " ".join(event["text"] for event in ask(first_boot, *boots).data["timeline"])
     assert re.findall(r"The start of VM 102 \(broken\) (.*?) of pve1", events) == failures
+
+
+def test_a_start_that_failed_before_a_boot_is_not_counted_with_one_after_it(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "stopall", user=ROOT),
+        add_task_at(480, "qmstart", 102, ROOT, status="no space"),
+        add_task_at(560, "startall", user=ROOT, seconds=10, uptime=20),
+        add_task_at(561, "qmstart", 102, ROOT, status="no space"),
+        set_boot_time(540),
+    )[1:] == [
+        '18:08 The start of VM 102 (broken) failed before the boot of pve1: "no space".',
+        '18:09 The start of VM 102 (broken) failed during the boot of pve1: "no space".',
+    ]
+
+
+def test_bulk_migrations_are_not_shown_as_done_while_ha_is_finishing_the_last(fetch_timeline):
+    lines = fetch_timeline(
+        add_task_at(0, "migrateall", seconds=30),
+        add_task_at(1, "qmigrate", 100, seconds=20),
+        add_task_at(60, "migrateall", node="pve3", seconds=5),
+        add_task_at(61, "hamigrate", 400, node="pve3"),
+        add_task_at(70, "qmigrate", 400, ROOT, node="pve3", status=None, log=[STARTED_BY_HA_LINE]),
+        add_task_at(3, "qmstart", 100, ROOT, node="pve2"),
+    )
+    (line,) = (line for line in lines if "VM 400" in line)
+    assert "began to migrate" in line
+
+
+def test_a_bulk_start_of_the_cluster_is_not_placed_on_a_node(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "startall", seconds=10),
+        add_task_at(1, "qmstart", 100),
+        add_task_at(60, "bulk-start", seconds=10),
+        add_task_at(61, "qmstart", 300, node="pve2"),
+    ) == [
+        "18:00 alice@pve started VM 100 (web) in a bulk start on pve1.",
+        "18:01 alice@pve started VM 300 (db) in a bulk start.",
+    ]
