@@ -1,6 +1,6 @@
 """Whether the backup tasks at a job's times have begun to take longer on a node.
 
-Only the task lists are read, so a node that keeps its tasks for under about ten days has no rise.
+Only the task lists are read, so a rise is missed once the node has forgotten the earlier runs.
 """
 
 import math
