@@ -64,11 +64,9 @@ class Request(NamedTuple):
     cache_age: float | None = None  # seconds since another tool call started it, if one did
     known_problem_age: float = 0  # in seconds, when this request was started
 
-    @property
-    def response_age(self) -> float:
-        """The age in seconds of the response, or without one, of the known problem."""
-        age = self.cache_age or 0
-        return age if is_answered(self.response) else age + self.known_problem_age
+    def get_age(self, is_stand_in: bool) -> float:
+        """Return the age in seconds of the response, or of the known problem that stands in."""
+        return (self.cache_age or 0) + (self.known_problem_age if is_stand_in else 0)
 
 
 @dataclass

@@ -76,6 +76,7 @@ class ClusterReader:
         self._now: float | None = None
         self._time_zone: Future[ClusterZone] | None = None
         self._requests: dict[CacheKey, PendingRequest] = {}
+        self._first_results: dict[CacheKey, Any] = {}  # of the requests with a known problem
         self._lock = RLock()  # a request at the gate starts other requests
 
     def with_timeout(self, timeout: float) -> ClusterReader:
@@ -171,7 +172,7 @@ class ClusterReader:
                 self.timeouts.setdefault(node, result)
         # A missing response must not hide a problem that the previous one reported.
         if request.known_problem and endpoint.gap_label is not NO_GAP:
-            self.gaps.mark_outdated(endpoint.gap_label, node, request.response_age)
+            self.gaps.mark_outdated(endpoint.gap_label, node, request.get_age(is_stand_in=True))
         return request.known_problem or result
 
     def peek[T](
@@ -300,7 +301,9 @@ class ClusterReader:
 
     def get_response_time(self, endpoint: Endpoint[Any], node: str = "") -> float:
         """Return the time that a fetched response is from. One that stands in can be days old."""
-        return self.now - self._start_request(endpoint.for_node(node)).request.response_age
+        endpoint = endpoint.for_node(node)
+        is_stand_in = isinstance(self._first_results.get(endpoint.key), ProxmoxError)
+        return self.now - self._start_request(endpoint).request.get_age(is_stand_in)
 
     def shares_earlier_request(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         """Whether an earlier call has sent this request, even if it is still pending."""
@@ -357,6 +360,8 @@ class ClusterReader:
         is_unsent = isinstance(result, CallCancelledError)
         if is_unsent and self._discard_if_cancelled_by_other(endpoint, pending):
             return self._wait_for_response(endpoint)
+        if pending.request.known_problem:  # once it has stood in, a late response must not end that
+            result = self._first_results.setdefault(endpoint.key, result)
         return result
 
     def _discard_if_cancelled_by_other(

@@ -385,6 +385,25 @@ def test_an_old_status_stays_old_if_another_call_gets_a_new_one_meanwhile(monkey
     assert f"{FAILOVER} data that is up to 3 days old." in finding
 
 
+def test_an_old_status_stays_old_if_the_calls_own_response_arrives_late(monkeypatch):
+    cluster, client = start_client_with_old_status(monkeypatch)
+    synced = SYNCED | {"last_sync": int(cluster.clock.time()) - 60}
+    cluster.before[STATUS] = {"status": 200, "data": [synced], "seconds": 6}
+
+    def fetch_before_response(reader, machines):
+        statuses = fetch_job_statuses(reader, machines)
+        cluster.clock.sleep(2)
+        assert fetch_job_statuses(reader, machines) == statuses
+        return statuses
+
+    name = "src.cluster.nodes.stale_replicas.fetch_job_statuses"
+    monkeypatch.setattr(name, fetch_before_response)
+    (finding,) = (line for line in client.get_overview().attention if "is failing" in line)
+    assert finding.startswith("WARNING: ")
+    assert f"{FAILOVER} data that is up to 3 days old." in finding
+    assert not any("is failing" in line for line in client.get_overview().attention)
+
+
 def test_a_new_status_with_an_old_replica_is_critical_and_gives_the_exact_age(monkeypatch):
     _, client = start_client_with_old_status(monkeypatch)
     (finding,) = (line for line in client.get_overview().attention if "is failing" in line)
