@@ -108,11 +108,10 @@ def _may_have_ended_earlier(task: Task, samples: Samples | None) -> bool:
     """
     if not samples or task.is_running:
         return False
-    end = min(task.end_time, samples.span.end)  # later rows were not parsed
-    earlier_rows = bisect_right(samples.ends, end)
-    last_row_end = samples.ends[earlier_rows - 1] if earlier_rows else samples.span.start
+    times = [samples.span.start, *samples.ends, *samples.later_ends]
+    last_row_end = times[bisect_right(times, task.end_time, lo=1) - 1]
     step = samples.step or samples.first_step
-    return step > 0 and end - max(task.start_time, last_row_end) > MAX_MISSING_ROWS * step
+    return step > 0 and task.end_time - max(task.start_time, last_row_end) > MAX_MISSING_ROWS * step
 
 
 def _probe_died_with_node(history: TaskHistory, task: Task) -> bool:

@@ -1,7 +1,7 @@
 """Parses RRD rows into samples, and computes the averages and peaks of the samples."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import StrEnum, auto
 from functools import partial
 from itertools import compress, pairwise
@@ -74,6 +74,7 @@ class Samples(NamedTuple):
     step: int  # the duration of the coarsest row, or 0 if there are no rows
     span: Span  # the period, extended to whole rows if it is too short for their resolution
     first_step: int = 0  # the duration of the response's first row, even if that has no data
+    later_ends: Sequence[float] = ()  # of the rows with data that end after the period
 
     def select_span(self, span: Span) -> Samples:
         """Return the rows that lie completely within a span."""
@@ -195,6 +196,7 @@ def _select_rows(
     times = [row["time"] for row in rows]
     starts: list[float] = []
     ends: list[float] = []
+    later_ends = []
     selected = []
     step = end = 0
     first, last = period
@@ -209,6 +211,8 @@ def _select_rows(
         start = time - duration
         if ends and start < end:
             start = end
+        if time > last:
+            later_ends.append(time)
         if created <= start < time and start < last:
             end = time
             starts.append(start)
@@ -216,7 +220,7 @@ def _select_rows(
             selected.append(rows[index])
             step = max(step, duration)
     first_step = times[1] - times[0] if len(times) > 1 else 0
-    return Samples(starts, ends, {}, step, period, first_step), selected
+    return Samples(starts, ends, {}, step, period, first_step, later_ends), selected
 
 
 def is_too_coarse(period: Span, step: float) -> bool:

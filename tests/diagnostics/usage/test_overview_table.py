@@ -643,6 +643,20 @@ def test_a_task_may_have_ended_earlier_if_the_period_ends_without_rows(week, sin
 
 
 @pytest.mark.parametrize(
+    ("without_rows", "start", "figure"),
+    [
+        (("15T21:00", "16T19:30"), "15T23:30", "pve1 20 h (may have ended earlier)"),
+        (("15T12:00", "16T01:00"), "15T14:00", "pve1 20 h"),
+    ],
+    ids=["no rows until its end", "the rows resume before its end"],
+)
+def test_the_rows_after_the_period_count_for_a_later_end(week, without_rows, start, figure):
+    week.set_io_wait("pve1", between(*without_rows))
+    week.add_backup(start, 1200)
+    assert week.read(until="2026-12-15") == [backup_sentence(figure)]
+
+
+@pytest.mark.parametrize(
     "times_off",
     [
         [("01", "16T00:58")],
