@@ -174,8 +174,8 @@ NO_SYS_AUDIT = set_response("/access/permissions", {"/vms": {"VM.Audit": 1, "VM.
 UNREAD_PRIVILEGES = set_response("/access/permissions", None, 596)
 
 
-def add_own_start(vm_id, status):
-    return add_task_at(NOW - START - 600, "qmstart", vm_id, "mcp@pve!mcp-token", status=status)
+def add_own_start(vm_id, status, age=600):
+    return add_task_at(NOW - START - age, "qmstart", vm_id, "mcp@pve!mcp-token", status=status)
 
 
 @pytest.mark.parametrize("kind", LISTS)
@@ -189,6 +189,13 @@ def test_a_token_that_may_miss_a_hibernation_is_not_told_to_discard_memory(ask, 
 def test_a_token_that_sees_only_its_own_tasks_is_warned_after_its_failed_resume(ask, kind):
     state = *RUNS_WITH_LOCK, *HIDDEN_TASKS, add_own_start(100, STORAGE_LOCK_ERROR), NO_SYS_AUDIT
     assert "qm set 100 --delete vmstate" in ask(*state, **LISTS[kind]).text
+
+
+@pytest.mark.parametrize(("uptime", "is_warned"), [(HOUR, False), (5 * HOUR - 240, True)])
+def test_a_tokens_failed_start_says_nothing_about_a_later_process(ask, uptime, is_warned):
+    failed = add_own_start(100, STORAGE_LOCK_ERROR, age=5 * HOUR)
+    state = *RUNS_WITH_LOCK, *HIDDEN_TASKS, failed, set_machine("qemu/100", uptime=uptime)
+    assert ("--delete vmstate" in ask(*state, NO_SYS_AUDIT).text) is is_warned
 
 
 def test_a_vm_in_prelaunch_may_not_boot_when_resumed(ask):

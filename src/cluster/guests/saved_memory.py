@@ -14,6 +14,7 @@ from operator import attrgetter
 from ...models import Machine
 from ...transport.endpoints import PERMISSIONS
 from ...transport.permissions import has_privilege
+from ...transport.pvestatd import REPORT_LIFETIME
 from ...transport.values import Row
 from ..history.lifetimes import LIFECYCLE_TYPES, get_lifetime
 from ..tasks.task import Task, had_no_effect
@@ -59,9 +60,12 @@ def probe_leftover_memory(history: TaskHistory, vm: Machine) -> bool:
     if not vm.runs or vm.lock != HIBERNATION_LOCK or vm.task or history.is_empty:
         return False
     uptime = vm.uptime or 0
-    if last := _find_last_attempt(get_lifetime(history, vm).tasks):
-        return last.failed and uptime > last.end_time - last.start_time  # QEMU outlived the task
     sees_all_tasks = has_privilege(history.reader.fetch_dict(PERMISSIONS), "/", "Sys.Audit")
+    if last := _find_last_attempt(get_lifetime(history, vm).tasks):
+        has_outlived_task = uptime > last.end_time - last.start_time
+        # A QEMU process that began after the task shows that the token has missed a start.
+        is_later_process = history.reader.now - uptime > last.end_time + REPORT_LIFETIME
+        return last.failed and has_outlived_task and (sees_all_tasks or not is_later_process)
     may_miss_hibernation = not sees_all_tasks or (not vm.live and vm.node not in history.indexes)
     may_miss_resume = uptime <= MAX_UPTIME_LAG
     return not (may_miss_hibernation or may_miss_resume)
