@@ -49,24 +49,28 @@ def find_node_at(history: TaskHistory, machine: Machine, time: float) -> str | N
 
 
 def find_likely_node_at(history: TaskHistory, machine: Machine, time: float) -> str | None:
-    """Like `find_node_at`, but if the node is unknown, return that of the last task before `time`.
-
-    A migration's task is on the node that the machine has left, so it gives no result.
-    """
+    """Like `find_node_at`, but if the node is unknown, use the last task before `time`."""
     if node := find_node_at(history, machine, time):
         return node
-    before, _ = _find_tasks_around(get_lifetime(history, machine), time)
-    return before.node if before and before.type not in MIGRATION_TYPES else None
+    lifetime = get_lifetime(history, machine)
+    before, _ = _find_tasks_around(lifetime, time)
+    return _find_node_after_task(lifetime, before) if before else None
+
+
+def _find_node_after_task(lifetime: Lifetime, task: Task) -> str | None:
+    """A migration's task is on its source node. Only a start shows its target."""
+    if task.type not in MIGRATION_TYPES or has_failed_to_move(lifetime, task):
+        return task.node
+    start = find_start_on_target(lifetime, task)
+    return start.node if start else None
 
 
 def _find_node_after_migration(
     history: TaskHistory, lifetime: Lifetime, migration: Task, next_node: str
 ) -> str | None:
     """A stopped machine has no task on the target, so the node of its next task stands for that."""
-    if has_failed_to_move(lifetime, migration):
-        return migration.node
-    if start := find_start_on_target(lifetime, migration):
-        return start.node
+    if node := _find_node_after_task(lifetime, migration):
+        return node
     was_stopped = history.complete_since <= migration.start_time  # or else its start may be missing
     return next_node if was_stopped and next_node != migration.node else None
 

@@ -2,7 +2,13 @@
 
 import pytest
 
-from tests.support.events import ROOT, STARTED_BY_HA_LINE, add_task_at, set_boot_time
+from tests.support.events import (
+    ROOT,
+    STARTED_BY_HA_LINE,
+    add_task_at,
+    forget_tasks_before,
+    set_boot_time,
+)
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.periods import list_section
 from tests.support.scenarios import put_under_ha
@@ -70,6 +76,7 @@ def look_up_after_power_cut(ask):
         return ask(
             put_under_ha("qemu/300", "pve2"),
             PVE3_OFFLINE,
+            forget_tasks_before(2 * HOUR, "pve3"),  # /cluster/tasks is kept only in memory
             add_task_at(-20 * DAY, "startall", user=ROOT, node="pve2", uptime=20),
             add_task_at(20, "startall", user=ROOT, node="pve2", uptime=20),
             set_boot_time(0, "pve2"),
@@ -81,8 +88,26 @@ def look_up_after_power_cut(ask):
     return look_up
 
 
-def test_a_guest_that_ha_started_on_the_same_node_again_has_its_crash(look_up_after_power_cut):
-    answer = look_up_after_power_cut(start_by_ha(-DAY, "pve2"), start_by_ha(60, "pve2"))
+@pytest.mark.parametrize(
+    "tasks",
+    [
+        pytest.param([start_by_ha(-DAY, "pve2")], id="started there"),
+        pytest.param(
+            [start_by_ha(-2 * DAY, "pve1"), *migrate(-DAY, "pve1", "pve2")], id="migrated there"
+        ),
+        pytest.param(
+            [
+                start_by_ha(-2 * DAY, "pve2"),
+                add_task_at(-DAY, "qmigrate", 300, node="pve2", status="migration aborted"),
+            ],
+            id="failed to migrate away",
+        ),
+    ],
+)
+def test_a_guest_that_ha_started_on_the_same_node_again_has_its_crash(
+    look_up_after_power_cut, tasks
+):
+    answer = look_up_after_power_cut(*tasks, start_by_ha(60, "pve2"))
     (problem,) = list_crashes(answer)
     assert problem.startswith("WARNING: Node pve2 booted at 18:00")
 
@@ -99,6 +124,14 @@ def test_a_guest_that_ha_started_on_the_same_node_again_has_its_crash(look_up_af
                 start_by_ha(180, "pve2"),
             ],
             id="migrated away, and recovered",
+        ),
+        pytest.param(
+            [
+                start_by_ha(-2 * DAY, "pve2"),
+                *migrate(-DAY, "pve2", "pve3"),
+                start_by_ha(180, "pve2"),
+            ],
+            id="started on the target, and recovered",
         ),
         pytest.param(
             [start_by_ha(-DAY, "pve1"), *migrate(HOUR // 2, "pve1", "pve2")], id="migrated there"
