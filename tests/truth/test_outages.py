@@ -687,3 +687,17 @@ def test_a_count_of_stops_without_a_task_needs_the_rrd_data(ask, loss, is_exact)
         sim.schedule(at(hour, 30), guest_actions.start, guest, "bob@pve")
     count = "5 times" if is_exact else "4 or more times"
     assert f"without a Proxmox task on record {count}" in ask(sim, "web-00", loss=loss).text
+
+
+@pytest.mark.parametrize("minutes", [5, 30], ids=["went down", "metrics ended"])
+@pytest.mark.parametrize("onboot", [True, False])
+def test_a_guest_that_stayed_off_is_not_part_of_every_outage_of_a_series(ask, minutes, onboot):
+    sim = build_cluster()
+    sim.history.guests[0].onboot = onboot
+    guest_actions.create(sim, "pve2", "bob@pve", "qemu", starts=True).onboot = True
+    for hour in (12, 14, 16):
+        cut_power(sim, start=at(hour), end=at(hour, minutes))
+    line = ask(sim).data["done"][0]
+    assert "repeatedly, every 2 h" in line
+    assert WEB in line
+    assert ("(not necessarily every time)" not in line) is onboot

@@ -6,9 +6,15 @@ from ...cluster.history.outages import Onset, SignOfLife
 from ...text.formatting import MAX_NAMES, inflect
 from ..explanations.stops import UNCLEAN_BOOT
 from .action import NodeEvent
-from .entry import InferredEvent
+from .entry import Entry, InferredEvent
 from .line import Line
-from .phrases import NameFormatter, format_exceptions, format_nodes, format_repetitions
+from .phrases import (
+    NameFormatter,
+    format_exceptions,
+    format_nodes,
+    format_repetitions,
+    has_exceptions,
+)
 
 PHRASE_BY_PRELUDE = {
     None: "ran a bulk shutdown and later went offline, as when a node is shut down",
@@ -72,7 +78,13 @@ def _describe_loss(formatter: NameFormatter, line: Line, event: NodeEvent) -> st
     for event_type, when in WHEN_BY_STOP_TYPE.items():
         if stops := [stop for stop in line.subtasks if stop.type is event_type]:
             text += f"; {formatter.format_machines(stops)} stopped {when}"
+            text += _format_possible_exceptions(line, stops)
     return text
+
+
+def _format_possible_exceptions(line: Line, stops: list[Entry]) -> str:
+    """A loss has only the stops that RRD data dates, so a machine that it lacks may have run."""
+    return " (not necessarily every time)" if has_exceptions(line, stops) else ""
 
 
 def _describe_end_of_metrics(formatter: NameFormatter, line: Line, event: NodeEvent) -> str:
@@ -97,11 +109,12 @@ def _format_guests_of_nodes(formatter: NameFormatter, line: Line) -> str:
     if not stops:
         return ""
     guests = {stop.subject for stop in stops}
+    machines = formatter.format_machines(stops) + _format_possible_exceptions(line, stops)
     if len(guests) > MAX_NAMES:  # they are only counted
-        return f" and of {formatter.format_machines(stops)}"
+        return f" and of {machines}"
     owner = inflect(line.nodes, "its", "their")
     noun = inflect(guests, "guest", "guests")
-    return f" and of {owner} {noun} {formatter.format_machines(stops)}"
+    return f" and of {owner} {noun} {machines}"
 
 
 def _describe_sign_of_life(

@@ -153,14 +153,14 @@ def _format_interval(seconds: float) -> str:
 
 def format_exceptions(line: Line, steps: list[Entry]) -> str:
     """Say if the machines of these steps were not part of each of a line's actions."""
-    subjects = {step.subject for step in steps}
-    if subjects.isdisjoint(_find_irregular_subjects(line)):
+    if not has_exceptions(line, steps):
         return ""
+    subjects = {step.subject for step in steps}
     return f", but not {inflect(subjects, 'every time', 'every machine every time')}"
 
 
-def _find_irregular_subjects(line: Line) -> set[Hashable]:
-    """Return the machines that only some of a node's reboots or bulk actions stopped or started."""
+def has_exceptions(line: Line, steps: list[Entry]) -> bool:
+    """Whether only some of a node's entries on a line stop or start a machine of these steps."""
     irregular: set[Hashable] = set()
     for entries in group_by(line.entries, lambda entry: entry.node).values():
         all_steps = {*_identify_steps(entry.subtasks) for entry in entries}
@@ -168,7 +168,7 @@ def _find_irregular_subjects(line: Line) -> set[Hashable]:
             if not entry.may_lack_steps:
                 missing = all_steps - _identify_steps(entry.subtasks + entry.earlier_steps)
                 irregular.update(subject for subject, _ in missing)
-    return irregular
+    return any(step.subject in irregular for step in steps)
 
 
 def _identify_steps(steps: list[Entry]) -> set[tuple[Hashable, bool]]:
