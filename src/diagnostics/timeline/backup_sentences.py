@@ -229,8 +229,10 @@ def _format_stop_mode_note(line: Line, results: list[MachineBackup]) -> str:
         return ""
     vm_ids = stopped | {result.vm_id for result in results}
     subject = "it" if len(vm_ids) == 1 else len(stopped)
+    not_stopped = {*(log.results.keys() - log.confirmed_stopped_ids) for log in logs}
+    backups = "some of the backups" if stopped & not_stopped else "the backup"
     # The task ends with OK even if it cannot start the machine again (`exec_backup_task`).
-    return f"; {subject} {inflect(stopped, 'was', 'were')} stopped for the backup (stop mode)"
+    return f"; {subject} {inflect(stopped, 'was', 'were')} stopped for {backups} (stop mode)"
 
 
 def _format_errors(failures: list[MachineBackup]) -> str:

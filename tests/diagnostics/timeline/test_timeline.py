@@ -374,6 +374,19 @@ def test_a_failed_stop_mode_backup_does_not_imply_that_the_machine_was_started_a
     assert line.endswith('"no space"; it was stopped for the backup (stop mode).')
 
 
+@pytest.mark.parametrize(
+    ("stop_times", "backups"), [((0, 600, 1200), "the backup"), ((600,), "some of the backups")]
+)
+def test_a_series_says_if_only_some_backups_stopped_a_machine(fetch_timeline, stop_times, backups):
+    stop = {100: ["INFO: stopping virtual guest"]}
+    series = [
+        add_backup_task(START + at, 100, by="hand", steps=stop if at in stop_times else None)
+        for at in (0, 600, 1200)
+    ]
+    (line,) = fetch_timeline(*series, tool="list_machines", name="100")
+    assert line.endswith(f"3 times; it was stopped for {backups} (stop mode).")
+
+
 def test_a_machines_timeline_has_only_the_backups_of_that_machine(call_on_healthy_cluster):
     manual = add_backup_task(START - 3 * DAY, 100, 101, by="hand", user=ALICE)
     hourly = [
