@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from ...cluster.tasks.backup_targets import UNKNOWN_TARGET
+from ...text.formatting import group_by
 from .action import BackupAction
 from .entry import Entry
 from .line import Line
@@ -22,7 +23,9 @@ def mark_failed_runs(lines: list[Line], entries: list[Entry]) -> list[Line]:
 def _has_later_run(line: Line, runs: list[Entry]) -> bool:
     if not isinstance(line.action, BackupAction):
         return False
-    return any(_may_be_later_run(run, line.entries[0]) for run in runs)
+    # A line can merge the runs of several jobs that have no name.
+    by_target = group_by(line.entries, lambda entry: entry.backup and entry.backup.target)
+    return any(_may_be_later_run(run, series[0]) for series in by_target.values() for run in runs)
 
 
 def _may_be_later_run(later: Entry, run: Entry) -> bool:

@@ -283,3 +283,20 @@ def test_a_backup_that_logged_its_end_keeps_its_duration(ask_in_the_morning, sta
 def test_any_killed_task_has_a_range_if_its_end_is_shown(ask, seconds, time):
     restore = add_task_at(-4 * HOUR, "qmrestore", 100, seconds=seconds, status=KILLED)
     assert f"- {time} alice@pve failed to restore VM 100 (web)" in ask(restore).text
+
+
+@pytest.mark.parametrize("failed_storage", ["tape", "usb"])
+def test_the_good_runs_of_merged_jobs_are_listed_whichever_job_failed(ask, failed_storage):
+    runs = [
+        add_backup_task(
+            START - days * DAY - hours * HOUR,
+            *PVE1_MACHINES,
+            options=f"--all 1 --storage {storage}",
+            _100="no space" if (days, storage) == (1, failed_storage) else None,
+        )
+        for days in range(3)
+        for hours, storage in ((5, "tape"), (4, "usb"))
+    ]
+    others = [add_task_at(-n, "qmsnapshot", 100, f"user{n}@pve") for n in range(30)]
+    (line,) = (line for line in ask(*runs, *others, since="4d").data["done"] if "jobs" in line)
+    assert "ended with OK in these runs: " in line
