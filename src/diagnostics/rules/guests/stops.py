@@ -1,5 +1,6 @@
 """Report machines that are off without an excuse, or that keep stopping without a task."""
 
+import math
 from collections.abc import Iterator
 
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
@@ -120,7 +121,7 @@ def _check_unexpected_stops(
     def fetch_group_key(stop: Stop) -> tuple[bool, str, str | None]:
         vm_id = stop.machine.vm_id
         error = normalize_error(failures[vm_id].reason, vm_id) if vm_id in failures else None
-        has_time = stop.time or stop.node_boot_time
+        has_time = stop.time or 0 < stop.node_boot_time < math.inf  # an offline node gives none
         cause = explain_stop(reader, stop, reads_log) if has_time else ""
         if stop.cause is StopCause.UNKNOWN and stop.time:
             cause = UNKNOWN_CAUSE

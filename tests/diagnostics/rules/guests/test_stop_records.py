@@ -5,6 +5,7 @@ import re
 import pytest
 
 from tests.support.events import ALICE, ROOT, START, add_crashes, add_task_at
+from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, TIMEOUT, list_problems_of_vm, set_metrics_until
@@ -153,3 +154,11 @@ def test_the_shutdown_by_a_job_that_has_waited_is_that_jobs_step(ask, call):
     ).text
     assert "(stop mode); the task is still running" in text
     assert "shut down VM 100" not in text
+
+
+def test_a_stop_on_an_offline_node_without_metrics_gets_no_time(ask):
+    start = add_task_at(-HOUR, "qmstart", 100, node="pve3")
+    answer = ask(set_machine("qemu/100", status="stopped"), PVE3_OFFLINE, start)
+    assert list_problems_of_vm(answer) == [
+        "WARNING: VM 100 (web) on pve1 is stopped. It is set to start at boot."
+    ]
