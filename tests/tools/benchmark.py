@@ -306,7 +306,7 @@ def measure_overviews(checkout: Path, environ: dict[str, str]) -> dict[str, floa
     with start_server(checkout, environ) as server:
         server.request("tools/list")
         time.sleep(FIRST_CALL_PAUSE)
-        first, *later = (measure_call(server, "list_infrastructure") for _ in range(6))
+        first, *later = (measure_call(server, "list_infrastructure") for _ in range(4))
     repeated = statistics.fmean(call["CPU time"] for call in later)
     return {"first CPU": first["CPU time"], "later CPU": repeated}
 

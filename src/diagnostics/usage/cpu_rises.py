@@ -7,7 +7,7 @@ from typing import NamedTuple
 from ...text.period import Span
 from ...text.times import DAY
 from ...transport.values import parse_int, parse_rows
-from .samples import Metric, parse_samples, summarize
+from .samples import Metric, parse_cpu_samples, summarize
 
 MAX_DAYS = 35  # Proxmox VE 8 has that many in a month's data, and version 9 has 30
 MIN_RUNNING_SHARE = 0.6  # the same work in fewer hours must not double the average
@@ -43,8 +43,7 @@ def parse_daily_cpu(data: object) -> list[DailyCpu]:
     end = parse_int(rows[-1].get("time")) if rows else None
     if not end:
         return []
-    samples = parse_samples(rows, Span(end - MAX_DAYS * DAY, end))
-    samples = samples._replace(values={m: samples.values[m] for m in (Metric.CPU, Metric.CORES)})
+    samples = parse_cpu_samples(rows, Span(end - MAX_DAYS * DAY, end))
     days = []
     for start in range(end - MAX_DAYS * DAY, end, DAY):
         span = Span(start, start + DAY)

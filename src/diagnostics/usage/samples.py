@@ -179,6 +179,12 @@ def parse_samples(
     return samples._replace(values=columns).clip_to(period)
 
 
+def parse_cpu_samples(data: object, period: Span) -> Samples:
+    """Parse only the CPU usage in an RRD response, and only the rows in which a machine ran."""
+    samples, rows = _select_rows(data, period, lambda row: "cpu" in row)
+    return samples._replace(values=_parse_cpu_columns(rows)).clip_to(period)
+
+
 def parse_storage_samples(data: object, period: Span) -> Samples:
     """Parse a storage's RRD response. A row has no figures if the storage was inactive."""
     samples, rows = _select_rows(data, period, lambda row: "used" in row and row.get("total"))
@@ -235,15 +241,18 @@ def _parse_column(rows: list[RrdRow], name: str) -> Column:
     return values if is_numeric else list(map(parse_number, values))
 
 
+def _parse_cpu_columns(rows: list[RrdRow]) -> dict[Metric, Column]:
+    cpu = _parse_column(rows, "cpu")
+    cores = _combine_columns(mul, cpu, _parse_column(rows, "maxcpu"))
+    return {Metric.CPU: cpu, Metric.CORES: cores}
+
+
 def _parse_columns(
     rows: list[RrdRow], combine: ValueCombiner, is_memory_on_node: bool | None
 ) -> dict[Metric, Column]:
     parse_column = partial(_parse_column, rows)
-    cpu = parse_column("cpu")
     sent = parse_column("netout")
-    columns = {
-        Metric.CPU: cpu,
-        Metric.CORES: _combine_columns(mul, cpu, parse_column("maxcpu")),
+    columns = _parse_cpu_columns(rows) | {
         Metric.NETWORK: _combine_columns(combine, parse_column("netin"), sent),
         Metric.NETWORK_OUT: sent,
     }
