@@ -31,7 +31,7 @@ class CpuRise(NamedTuple):
     time: float  # to within a day
     before: float
     since: float
-    last_day_before: Span
+    last_calm_day: float  # the start of the last day that counts for `before`
 
 
 def parse_daily_cpu(data: object) -> list[DailyCpu]:
@@ -65,7 +65,7 @@ def find_last_cpu_rise(days: Sequence[DailyCpu]) -> CpuRise | None:
         if _stays_above(shares, min_share) and _stays_above([d.cores for d in later], min_cores):
             first = next(day for day in days[index:] if day.share >= min_share)
             before = fmean(day.share for day in earlier)
-            return CpuRise(first.span.start, before, fmean(shares), earlier[-1].span)
+            return CpuRise(first.span.start, before, fmean(shares), earlier[-1].span.start)
     return None
 
 

@@ -18,8 +18,8 @@ from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
 MIN_CPU_RATIO = 0.25
 MAX_MACHINES = 3
 FORMER_MACHINE_CAVEAT = (
-    " Some tasks since then are missing, so the earlier figure may be that of a former machine "
-    "with this ID."
+    " Some older tasks are missing, so the earlier figure may be that of a former machine with "
+    "this ID."
 )
 
 
@@ -59,7 +59,7 @@ def _explain_rise(history: TaskHistory, machine: Machine, rise: CpuRise) -> str:
     times = history.reader.fetch_time_formatter()
     # A new machine inherits the RRD data of its ID. Only the tasks or the uptime rule that out.
     known_since = min(history.complete_since, times.now - (machine.uptime or 0))
-    caveat = FORMER_MACHINE_CAVEAT if known_since > rise.last_day_before.end else ""
+    caveat = FORMER_MACHINE_CAVEAT if known_since > rise.last_calm_day else ""
     return (
         f"{machine.label} has become busier: it has used {format_percent(rise.since)} of its CPUs "
         f"on average since about {times.format_date(rise.time)}, and {format_percent(rise.before)} "

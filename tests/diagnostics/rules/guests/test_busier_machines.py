@@ -179,3 +179,12 @@ def test_a_failed_request_is_no_gap_and_costs_at_most_3_s(
     assert (
         answer == run_scenario(healthy_scenario("", "list_infrastructure", *state), monkeypatch)[0]
     )
+
+
+def test_a_machine_that_began_late_on_the_last_calm_day_may_have_a_reused_id(find_observation):
+    observation = find_observation(
+        set_month(rise(5.1)),
+        set_machine("qemu/100", uptime=int(5.1 * DAY)),
+        set_response(TASK_LIST_PATH.format("pve2"), status=500),
+    )
+    assert "may be that of a former machine with this ID" in observation
