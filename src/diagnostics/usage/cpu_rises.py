@@ -35,7 +35,7 @@ class CpuRise(NamedTuple):
 
 
 def parse_daily_cpu(data: object) -> list[DailyCpu]:
-    """Return the days on which a machine mostly ran, oldest first, or [] if the last is not one.
+    """Return the days on which a machine mostly ran, oldest first.
 
     The days are counted back from the end of the rows, so the result can be cached.
     """
@@ -51,7 +51,7 @@ def parse_daily_cpu(data: object) -> list[DailyCpu]:
         cores = summary.statistics.get(Metric.CORES)
         if cores and summary.running_seconds >= MIN_RUNNING_SHARE * DAY:
             days.append(DailyCpu(span, summary.statistics[Metric.CPU].average, cores.average))
-    return days if days and days[-1].span.end == end else []
+    return days
 
 
 def find_last_cpu_rise(days: Sequence[DailyCpu]) -> CpuRise | None:

@@ -48,7 +48,7 @@ def _build_endpoint(machine: Machine) -> Endpoint[list[DailyCpu]]:
 def _select_own_days(
     history: TaskHistory, machine: Machine, days: list[DailyCpu]
 ) -> list[DailyCpu]:
-    """Return the days of this machine's lifetime, or none if they do not end at about now."""
+    """Return the days of this machine's lifetime, or none if the latest day is not among them."""
     if not days or abs(history.reader.now - days[-1].span.end) >= DAY:
         return []
     created = get_lifetime(history, machine).start

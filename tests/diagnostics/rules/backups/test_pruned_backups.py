@@ -183,3 +183,10 @@ def test_the_storage_is_read_only_for_a_compared_job_without_a_retention(
     urls = record_requests(monkeypatch)
     call(*add_jobs({}, b))
     assert any(url.endswith("/json/storage") for url in urls) is is_requested
+
+
+def test_a_job_on_the_default_storage_is_not_known_to_conflict_with_one_on_local(call):
+    jobs = add_jobs(WEEKLY | keep(last=4) | {"storage": "local"}, keep(last=7) | {"storage": ""})
+    text = call(*jobs).text
+    assert 'keeps last 4, but the backups of job "B" may count towards that too.' in text
+    assert "set to delete" not in text

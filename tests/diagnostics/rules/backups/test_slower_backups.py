@@ -71,6 +71,10 @@ def test_the_last_rise_is_dated_by_its_first_run(find_observation, durations, ex
     assert f"have taken about {expected}" in find_observation(*add_runs(durations))
 
 
+def test_a_rise_that_grew_further_is_dated_by_its_first_run(find_observation):
+    assert "since 2026-12-14" in find_observation(*add_runs([*USUAL, 70, 90, 90, 90]))
+
+
 def test_a_weekly_job_can_have_a_rise(find_observation):
     job = add_backup_job(LAST_NIGHT, every=7 * DAY, all=1)
     assert "since 2026-12-03" in find_observation(*add_runs(RISE, every=7 * DAY), job=job)

@@ -91,6 +91,9 @@ QUIET_USAGE = {
     "fewer CPUs": rise(cpu=0.16, maxcpu=1),
     "it has calmed down": lambda age: {} if age < 1 else rise()(age),
     "most days since were calm": lambda age: {"cpu": 0.4} if age < 1 or 4 <= age < 6 else {},
+    "the first day since was calm": lambda age: (
+        OFF if age >= 11 else {} if 2 <= age < 3 else rise(4)(age)
+    ),
     "six earlier days": lambda age: OFF if age >= 8 else rise(1)(age),
 }
 
@@ -188,3 +191,8 @@ def test_a_machine_that_began_late_on_the_last_calm_day_may_have_a_reused_id(fin
         set_response(TASK_LIST_PATH.format("pve2"), status=500),
     )
     assert "may be that of a former machine with this ID" in observation
+
+
+def test_a_call_that_has_used_up_its_time_requests_no_month(ask, list_month_requests):
+    ask(BUSY, delay_response("/nodes", 9.5))
+    assert not list_month_requests()
