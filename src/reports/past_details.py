@@ -19,7 +19,7 @@ from ..cluster.tasks.failure_reasons import fetch_failure_reason
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.explanations.backup_jobs import explain_jobs_of_machines
-from ..diagnostics.explanations.retentions import explain_retentions
+from ..diagnostics.explanations.retentions import explain_retentions_of_machine
 from ..diagnostics.explanations.start_failures import explain_start_error
 from ..diagnostics.explanations.stops import explain_stop, format_stop_uncertainty
 from ..diagnostics.rules.base import Finding, Severity
@@ -116,7 +116,7 @@ def fetch_retention_details(selection: Selection) -> Details:
     details = Details()
     if not selection.has_many_machines:
         for machine in selection.without_templates:
-            retentions = tuple(explain_retentions(selection.reader, machine))
+            retentions = tuple(explain_retentions_of_machine(selection.reader, machine))
             details.update(machine, backup_retention=retentions)
     if selection.has_few_machines or selection.wants_details:
         details.notes += explain_jobs_of_machines(selection.history, selection.shown)

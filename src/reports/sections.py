@@ -68,10 +68,14 @@ class Report:
 def format_problems(findings: Iterable[Finding]) -> list[str]:
     """Format the findings that need attention, each with its severity as a prefix."""
     return [
-        f"{finding.severity.name}: {sanitize(finding.text, MAX_FINDING_CHARS)}"
+        f"{finding.severity.name}: {format_finding(finding)}"
         for finding in findings
         if finding.severity <= Severity.NOTICE
     ]
+
+
+def format_finding(finding: Finding) -> str:
+    return sanitize(finding.text, MAX_FINDING_CHARS if finding.may_be_cut else len(finding.text))
 
 
 def format_events(events: list[Event], findings: list[Finding]) -> list[str]:

@@ -12,18 +12,21 @@ from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig
 from ...transport.values import parse_bool, parse_int
 from .backups import BackupJobRow, get_job_target
 
-type Retention = dict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
+type Retention = frozendict[str, int]  # empty if none is set. Example: {"daily": 7, "weekly": 4}
 
-KEEP_ALL = {"all": 1}
+KEEP_ALL = frozendict(all=1)
 
 
 def fetch_retention(reader: ClusterReader, job: BackupJobRow) -> Retention:
     """Return a job's own retention, or else that of the storage that it names."""
-    retention = parse_job_retention(job)
-    storage = get_job_target(job).storage
-    if retention or not storage:
-        return retention
-    return _parse_retention(fetch_storage_config(reader, storage))
+    return parse_job_retention(job) or _fetch_storage_retention(reader, job)
+
+
+def probe_limited_without_pruning(reader: ClusterReader, job: BackupJobRow) -> bool:
+    """Whether a job has remove=0 and counts. It fails once a guest has that many backups."""
+    if parse_bool(job["remove"]):
+        return False
+    return removes_backups(_parse_retention(job) or _fetch_storage_retention(reader, job))
 
 
 def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJobRow]) -> bool:
@@ -66,13 +69,19 @@ def fetch_storage_config(reader: ClusterReader, name: str) -> StorageConfig:
     return configs.get(name, {})
 
 
+def _fetch_storage_retention(reader: ClusterReader, job: BackupJobRow) -> Retention:
+    storage = get_job_target(job).storage
+    return _parse_retention(fetch_storage_config(reader, storage) if storage else {})
+
+
 def _parse_retention(config: Mapping[str, object]) -> Retention:
     """Parse the option prune-backups, which is an object in a job and a string in a storage.
 
-    Proxmox VE 8 falls back to the option maxfiles.
+    Proxmox VE 8 falls back to the option maxfiles. Without a positive count, both keep everything.
     """
-    max_files = parse_int(config.get("maxfiles"))
-    if "prune-backups" not in config and max_files is not None:
-        return {"last": max_files} if max_files else KEEP_ALL
-    counts = re.findall(r"keep-([a-z]+)\W+([1-9]\d*)", str(config.get("prune-backups")))
-    return {unit: int(count) for unit, count in counts}
+    if options := config.get("prune-backups"):
+        counts = re.findall(r"keep-([a-z]+)\W+0*([1-9]\d*)", str(options))
+        return frozendict((option, int(count)) for option, count in counts) or KEEP_ALL
+    if (max_files := parse_int(config.get("maxfiles"))) is not None:
+        return frozendict(last=max_files) if max_files else KEEP_ALL
+    return frozendict()

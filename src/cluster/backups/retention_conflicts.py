@@ -1,192 +1,247 @@
-"""Which backup jobs are set to delete the backups that another job would keep.
+"""Which backup jobs are set to delete backups that another would keep, and which counts end that.
 
 After each backup, vzdump prunes all of the guest's archives on the target, whichever job made them
-(`exec_backup_task` in VZDump.pm). Each option of a retention keeps archives in addition to those of
-the others, and a period without a backup does not count (`prune_mark_backup_group` in Storage.pm).
+(`exec_backup_task` in VZDump.pm). The options of a retention add up, but two retentions can keep
+less than either alone, even if one only adds to the other (`prune_mark_backup_group` in
+Storage.pm). So all jobs that prune the same archives need the same counts, and through a job's
+other guests, so do the jobs that prune those.
 
 Known limits:
 
-- Jobs with equal retentions have no conflict, although the rarer one keeps fewer of its backups.
-- A job that names no storage is compared only with other such jobs, by their own retentions.
-- The comparison is an estimate. A job with Keep Hourly or Keep Last can have a conflict although it
-  loses only backups from within a day, which the warning's advice does not bring back.
+- No conflict is found for the loss of backups within a day, for a rare job's finer counts other
+  than a lone Keep Last, or for Keep Weekly 1 beside a job that prunes nothing.
+- Two storages on one path count as different targets. A job that names no storage is compared only
+  with other such jobs, by their own retentions.
+- A guest that the token cannot see links no jobs.
 """
 
 import math
 from bisect import bisect_left
 from collections import defaultdict
-from itertools import permutations
+from collections.abc import Collection, Iterable, Iterator
+from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple
 
 from ...models import Machine
 from ...text.times import DAY, HOUR, WEEK
 from ...transport.reader import ClusterReader
 from ..tasks.backup_targets import Target
-from .backups import BackupJob, BackupJobRow, build_schedule_endpoints, get_job_target
-from .retention import Retention, fetch_retention, protects_backups, removes_backups
+from .backups import BackupJob, BackupJobRow, build_schedule_endpoints, job_includes_machine
+from .retention import (
+    Retention,
+    fetch_retention,
+    parse_job_retention,
+    protects_backups,
+    removes_backups,
+)
 
-SECONDS_BY_UNIT = {
+SECONDS_BY_OPTION = {  # in Proxmox's order
+    "last": 0,
     "hourly": HOUR,
     "daily": DAY,
     "weekly": WEEK,
     "monthly": 30 * DAY,
     "yearly": 365 * DAY,
 }
-# A conflict shortens the history by at least this factor, and by this time.
-MIN_REACH_RATIO = 2
-MIN_REACH_DIFFERENCE = 3 * DAY
-MIN_COUNT_DIFFERENCE = 2  # between the archives that a guest has and those that a job keeps
+CALENDAR_OPTIONS = ("daily", "weekly", "monthly", "yearly")
+MAX_REACH_RATIO = 2  # between what a job asks for and what each pruning job keeps
+RARE_JOB_RATIO = 1.5  # between a job's interval and its group's shortest; workdays have 1.4
 # Every new storage has keep-all, so a job that prunes nothing may rely on another job's pruning.
-ASSUMED_RETENTION = {"last": 10}
+RUNS_ASKED_WITHOUT_PRUNING = 7
+
+type Group = tuple[BackupJob, ...]  # the enabled jobs that back up one guest to one target
 
 
 class Policy(NamedTuple):
-    """A job's retention, and the average number of seconds between the backups that it adds."""
+    """A job's retention, and the number of seconds between the backups that it adds."""
 
     retention: Retention
-    interval: float  # infinite if the backups are protected, because no retention counts those
+    interval: float  # infinite if the job asks for nothing, although it may prune
+    is_inherited: bool  # the job sets no retention
 
 
 class RetentionConflict(NamedTuple):
-    """Two jobs that back up the same machines to the same target.
+    """Groups that are linked by their pruning jobs, and the counts that end their conflicts.
 
     Attributes:
-        pruner: The job that is set to delete backups.
-        keeper: The job that would keep them if it ran alone.
-        is_keeper_too_short: The keeper's retention also counts the pruner's backups, and so
-            shortens the history too.
+        machines: The selected machines that have a conflict.
+        jobs: The jobs of all linked groups, beginning with those of `machines`.
+        advice: The new retention of each job that must change.
     """
 
-    pruner: BackupJob
-    keeper: BackupJob
     machines: list[Machine]
-    is_keeper_too_short: bool
+    jobs: list[BackupJob]
+    advice: dict[BackupJob, Retention]
 
 
 def fetch_retention_conflicts(
-    reader: ClusterReader, jobs: list[BackupJob]
+    reader: ClusterReader, jobs: list[BackupJob], all_machines: list[Machine]
 ) -> list[RetentionConflict]:
-    machines_by_jobs = _group_machines_by_shared_jobs(jobs)
-    compared = dict.fromkeys(job for shared in machines_by_jobs for job in shared)
-    policies = {job: _fetch_policy(reader, job.row) for job in compared}
-    machines_by_pair: dict[tuple[BackupJob, BackupJob], list[Machine]] = defaultdict(list)
-    for shared, machines in machines_by_jobs.items():
-        for pruner, keeper in permutations(shared, 2):
-            machines_by_pair[pruner, keeper] += machines
-    return [
-        RetentionConflict(
-            pruner,
-            keeper,
-            sorted(machines, key=lambda machine: machine.vm_id),
-            _is_too_short(policies[keeper], policies[pruner]),
-        )
-        for (pruner, keeper), machines in machines_by_pair.items()
-        if _overrides(policies[pruner], policies[keeper])
-    ]
-
-
-def probe_overrides(reader: ClusterReader, pruner: BackupJobRow, keeper: BackupJobRow) -> bool:
-    """Whether two jobs that share a machine have a conflict."""
-    return get_job_target(pruner) == get_job_target(keeper) and _overrides(
-        _fetch_policy(reader, pruner), _fetch_policy(reader, keeper)
+    """Return the conflicts of the jobs' `machines`. The advice covers `all_machines`."""
+    machines_by_group = _group_machines({job: job.machines for job in jobs if job.enabled})
+    policies = _fetch_policies(reader, machines_by_group)
+    conflicting = {
+        group: machines
+        for group, machines in machines_by_group.items()
+        if _has_conflict({policies[job] for job in group})
+    }
+    if not conflicting:
+        return []
+    targets = {group[0].target for group in conflicting}
+    all_groups = conflicting | _group_machines(
+        {
+            job: [machine for machine in all_machines if job_includes_machine(job.row, machine)]
+            for job in jobs
+            if job.enabled and job.target in targets
+        }
     )
+    policies = _fetch_policies(reader, all_groups)
+    conflicts = []
+    for linked in _link_groups(all_groups, policies):
+        if groups := [group for group in linked if group in conflicting]:
+            machines = [*conflicting[group] for group in groups]
+            machines.sort(key=lambda machine: machine.vm_id)
+            linked_jobs = _list_jobs(groups + linked)
+            conflicts.append(RetentionConflict(machines, linked_jobs, _advise(linked, policies)))
+    return conflicts
 
 
-def _group_machines_by_shared_jobs(
-    jobs: list[BackupJob],
-) -> dict[tuple[BackupJob, ...], list[Machine]]:
-    """Return the machines that several enabled jobs back up to one target, by those jobs."""
+def _group_machines(machines_by_job: dict[BackupJob, list[Machine]]) -> dict[Group, list[Machine]]:
+    """Return the machines of each group that has several jobs."""
     jobs_by_backup: dict[tuple[Target, int], list[BackupJob]] = defaultdict(list)
     machine_by_id = {}
-    for job in jobs:
-        for machine in job.machines if job.enabled else ():
+    for job, machines in machines_by_job.items():
+        for machine in machines:
             jobs_by_backup[job.target, machine.vm_id].append(job)
             machine_by_id[machine.vm_id] = machine
-    machines_by_jobs = defaultdict(list)
-    for (_, vm_id), shared in jobs_by_backup.items():
-        if len(shared) > 1:
-            machines_by_jobs[tuple(shared)].append(machine_by_id[vm_id])
-    return machines_by_jobs
+    machines_by_group = defaultdict(list)
+    for (_, vm_id), jobs in jobs_by_backup.items():
+        if len(jobs) > 1:
+            machines_by_group[tuple(jobs)].append(machine_by_id[vm_id])
+    return machines_by_group
+
+
+def _list_jobs(groups: Iterable[Group]) -> list[BackupJob]:
+    return list(dict.fromkeys(*group for group in groups))
+
+
+def _fetch_policies(reader: ClusterReader, groups: Iterable[Group]) -> dict[BackupJob, Policy]:
+    return {job: _fetch_policy(reader, job.row) for job in _list_jobs(groups)}
 
 
 def _fetch_policy(reader: ClusterReader, job: BackupJobRow) -> Policy:
-    """Return a policy without a retention if the retention or the schedule is unknown."""
+    retention = fetch_retention(reader, job)
     listed = next(filter(None, map(reader.fetch_list, build_schedule_endpoints(job))), [])
     runs = sorted(set(filter(None, listed)))
-    if len(runs) < 2:
-        return Policy({}, math.inf)
-    interval = math.inf if protects_backups(job) else _compute_interval(runs)
-    return Policy(fetch_retention(reader, job), interval)
+    asks = retention and len(runs) > 1 and not protects_backups(job)
+    interval = _compute_interval(runs) if asks else math.inf
+    return Policy(retention, interval, is_inherited=not parse_job_retention(job))
 
 
-def _compute_interval(runs: list[int]) -> float:
+def _compute_interval(runs: list[int]) -> int:
     """Average over whole weeks if possible, so that neither weekends nor a clock change matter."""
-    duration = runs[-1] - runs[0]
-    if whole_weeks := duration // WEEK * WEEK:
-        return whole_weeks / bisect_left(runs, runs[0] + whole_weeks - HOUR)
-    return duration / (len(runs) - 1)
+    if whole_weeks := (runs[-1] - runs[0]) // WEEK * WEEK:
+        return whole_weeks // bisect_left(runs, runs[0] + whole_weeks - HOUR)
+    return min(later - earlier for earlier, later in pairwise(runs))
 
 
-def _overrides(pruner: Policy, keeper: Policy) -> bool:
-    is_known = bool(keeper.retention) and keeper.interval < math.inf
-    if not (is_known and removes_backups(pruner.retention)) or pruner.retention == keeper.retention:
+def _has_conflict(group: Collection[Policy]) -> bool:
+    pruning = [policy.retention for policy in group if removes_backups(policy.retention)]
+    if not pruning or all(policy.is_inherited for policy in group):
         return False
-    if not removes_backups(keeper.retention):
-        keeper = keeper._replace(retention=ASSUMED_RETENTION)
-    return _finds_too_many(pruner, keeper) and _shortens_history(pruner, keeper)
+    shortest = min(policy.interval for policy in group)
+    asks = _compute_asks(group)
+    for period in CALENDAR_OPTIONS:
+        kept = min(_compute_reach(retention, period, shortest) for retention in pruning)
+        if any(
+            _compute_reach(ask, period, shortest) > MAX_REACH_RATIO * kept
+            for policy, ask in asks.items()
+            if removes_backups(policy.retention) or period == "yearly"
+        ):
+            return True
+    return False
 
 
-def _finds_too_many(pruner: Policy, keeper: Policy) -> bool:
-    """Whether the pruner ever finds more archives than it keeps, although the keeper prunes too.
-
-    The pruner must use up its extra counts with its own backups, between two runs of the keeper.
-    """
-    extra_counts = sum(pruner.retention.values()) - sum(keeper.retention.values())
-    runs = keeper.interval / pruner.interval
-    used_counts = math.ceil(_estimate_used_counts(pruner, keeper.interval))
-    return extra_counts <= min(runs - MIN_COUNT_DIFFERENCE, used_counts)
+def _compute_asks(group: Collection[Policy]) -> dict[Policy, Retention]:
+    shortest = min(policy.interval for policy in group)
+    return {
+        policy: _compute_ask(policy, shortest) for policy in group if policy.interval < math.inf
+    }
 
 
-def _estimate_used_counts(policy: Policy, seconds: float) -> float:
-    """Return how many of a retention's counts the job's backups of a period use up.
-
-    Each option counts at its own step, in the time that the finer options have left.
-    """
-    steps = _compute_steps(policy.retention, policy.interval)
-    *finer_units, unit = sorted(steps, key=lambda unit: steps[unit])
-    used = 0
-    for finer_unit in finer_units:
-        count, step = policy.retention[finer_unit], steps[finer_unit]
-        if seconds <= count * step:
-            return used + seconds / step
-        used += count
-        seconds -= count * step
-    return used + seconds / steps[unit]
+def _compute_ask(policy: Policy, shortest: float) -> Retention:
+    """Return the counts that keep a job's history beside the backups of the other jobs."""
+    retention, interval, _ = policy
+    if not removes_backups(retention):
+        runs = RUNS_ASKED_WITHOUT_PRUNING
+    elif retention.keys() == {"last"} and interval > RARE_JOB_RATIO * shortest:
+        runs = retention["last"]
+    else:
+        return retention
+    fitting = [option for option in CALENDAR_OPTIONS if SECONDS_BY_OPTION[option] <= interval]
+    option = fitting[-1] if fitting else "daily"
+    return frozendict({option: int(runs * interval // max(SECONDS_BY_OPTION[option], shortest))})
 
 
-def _is_too_short(keeper: Policy, pruner: Policy) -> bool:
-    if not removes_backups(keeper.retention):
-        return False
-    return _shortens_history(pruner._replace(retention=keeper.retention), keeper)
+@lru_cache(maxsize=4096)  # a job is compared in each of its groups
+def _compute_reach(retention: Retention, period: str, shortest: float) -> float:
+    """Return for about how many seconds a retention keeps an archive of each period."""
+    longest_step = max(SECONDS_BY_OPTION[period], shortest)
+    return sum(
+        retention.get(option, 0) * max(seconds, shortest)
+        for option, seconds in SECONDS_BY_OPTION.items()
+        if seconds <= longest_step
+    )
 
 
-def _shortens_history(pruner: Policy, keeper: Policy) -> bool:
-    """Whether the pruner's retention, applied to both jobs' backups, keeps much less history."""
-    reach = _compute_reach(pruner.retention, min(pruner.interval, keeper.interval))
-    limit = max(MIN_REACH_RATIO * reach, reach + MIN_REACH_DIFFERENCE)
-    return _compute_reach(keeper.retention, keeper.interval) >= limit
+def _link_groups(
+    groups: Collection[Group], policies: dict[BackupJob, Policy]
+) -> Iterator[list[Group]]:
+    """Yield each set of groups that pruning jobs link, directly or through other groups."""
+    groups_by_job: dict[BackupJob, list[Group]] = defaultdict(list)
+    for group in groups:
+        for job in group:
+            if removes_backups(policies[job].retention):
+                groups_by_job[job].append(group)
+    while groups_by_job:
+        pending = [next(iter(groups_by_job))]
+        linked: dict[int, Group] = {}  # by identity, because a long tuple is slow to hash
+        while pending:
+            for group in groups_by_job.pop(pending.pop(), []):
+                if id(group) not in linked:
+                    linked[id(group)] = group
+                    pending += group
+        yield list(linked.values())
 
 
-def _compute_reach(retention: Retention, interval: float) -> float:
-    """Return about how many seconds of history a retention keeps.
+def _advise(groups: list[Group], policies: dict[BackupJob, Policy]) -> dict[BackupJob, Retention]:
+    pruning = {
+        job: policies[job] for job in _list_jobs(groups) if removes_backups(policies[job].retention)
+    }
+    wanted = {(policy, policy.retention) for policy in pruning.values()}
+    for group in groups:
+        wanted.update(_compute_asks({policies[job] for job in group}).items())
+    common = _take_highest([_restate_in_days(counts, policy.interval) for policy, counts in wanted])
+    return {
+        job: advised
+        for job, policy in pruning.items()
+        if (advised := _take_highest([policy.retention, common])) != policy.retention
+    }
 
-    The option with the smallest step keeps the newest backup, which is only one interval's worth.
-    """
-    steps = _compute_steps(retention, interval)
-    total = sum(count * steps[unit] for unit, count in retention.items())
-    return total - min(steps.values()) + interval
+
+def _restate_in_days(counts: Retention, interval: float) -> Retention:
+    """Replace a frequent job's Keep Last and Keep Hourly, which rarer jobs must not get."""
+    seconds = counts.get("last", 0) * interval + counts.get("hourly", 0) * max(HOUR, interval)
+    if interval >= DAY or not seconds:
+        return counts
+    days = max(int(seconds // DAY) + 1, counts.get("daily", 0))
+    return counts | {"last": 0, "hourly": 0, "daily": days}
 
 
-def _compute_steps(retention: Retention, interval: float) -> dict[str, float]:
-    """Return the seconds between the archives that each option counts."""
-    return {unit: max(SECONDS_BY_UNIT.get(unit, 0), interval) for unit in retention}
+def _take_highest(retentions: list[Retention]) -> Retention:
+    return frozendict(
+        (option, count)
+        for option in SECONDS_BY_OPTION
+        if (count := max(retention.get(option, 0) for retention in retentions))
+    )

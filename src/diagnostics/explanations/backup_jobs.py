@@ -19,7 +19,7 @@ from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import DEFAULT_STORAGE
 from .backup_targets import format_target
-from .retentions import explain_retention
+from .retentions import explain_retentions
 
 MAX_JOBS_IN_OVERVIEW = 5
 MAX_OPTION_CHARS = 80
@@ -32,9 +32,9 @@ def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]
     jobs = fetch_enabled_jobs(reader)
     failed_runs = _explain_failed_runs(history)
     lines = []
-    for job in jobs[:MAX_JOBS_IN_OVERVIEW]:
-        line = _format_job(job, explain_retention(reader, job, machines, reads_storage=False))
-        line += _explain_root_disks(reader, job, machines)
+    shown = jobs[:MAX_JOBS_IN_OVERVIEW]
+    for job, retention in explain_retentions(reader, shown, machines, reads_storage=False):
+        line = _format_job(job, retention) + _explain_root_disks(reader, job, machines)
         lines.append(line + failed_runs.get(job["id"], ""))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:
         count = pluralize(len(omitted), "more backup job")
@@ -47,15 +47,18 @@ def explain_jobs_of_machines(history: TaskHistory, listed: list[Machine]) -> lis
     reader = history.reader
     machines = [machine for machine in listed if not machine.template]
     failed_runs = _explain_failed_runs(history)
+    jobs = [
+        job
+        for job in fetch_enabled_jobs(reader)
+        if any(job_includes_machine(job, machine) for machine in machines)
+    ]
     lines = []
-    for job in fetch_enabled_jobs(reader):
-        if any(job_includes_machine(job, machine) for machine in machines):
-            scope = _format_scope(job, listed)
-            line = _format_job(job, explain_retention(reader, job, machines), scope)
-            line += _explain_root_disks(reader, job, machines)
-            if errors := failed_runs.get(job["id"]):
-                line += f"{errors} This count is for the whole job, not per machine."
-            lines.append(line)
+    for job, retention in explain_retentions(reader, jobs, machines):
+        line = _format_job(job, retention, _format_scope(job, listed))
+        line += _explain_root_disks(reader, job, machines)
+        if errors := failed_runs.get(job["id"]):
+            line += f"{errors} This count is for the whole job, not per machine."
+        lines.append(line)
     return lines
 
 

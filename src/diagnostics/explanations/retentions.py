@@ -4,6 +4,7 @@ Some pruning cannot be seen (`cluster/backups/retention`), so the texts say only
 """
 
 from collections.abc import Collection, Iterable, Iterator
+from functools import cached_property, lru_cache
 
 from ...cluster.backups.backups import (
     BackupJobRow,
@@ -19,69 +20,96 @@ from ...cluster.backups.retention import (
     parse_job_retention,
     protects_backups,
 )
-from ...cluster.backups.retention_conflicts import probe_overrides
-from ...cluster.tasks.backup_targets import LOCAL_AS_DEFAULT, Target
+from ...cluster.tasks.backup_targets import LOCAL_AS_DEFAULT
 from ...models import Machine
 from ...text.formatting import inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
-from ...transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+from ...transport.storage_config import CLUSTER_STORAGE
 
 UNREAD_STORAGE = "sets no retention (its storage may)"
 NO_PRUNING = "prunes nothing"
 NO_PRUNING_ON_BACKUP_SERVER = f"{NO_PRUNING} (the Backup Server may prune by itself)"
 
 
-def explain_retentions(reader: ClusterReader, machine: Machine) -> Iterator[str]:
+class JobScope:
+    """What a job backs up to where, computed once for its comparisons with all other jobs."""
+
+    def __init__(
+        self, reader: ClusterReader, row: BackupJobRow, machines: Collection[Machine]
+    ) -> None:
+        self.row = row
+        self.name = quote(get_job_name(row))
+        self.target = get_job_target(row)
+        self.protects_backups = protects_backups(row)
+        self._vm_ids = {machine.vm_id for machine in machines if job_includes_machine(row, machine)}
+        self._targets = LOCAL_AS_DEFAULT if self.target in LOCAL_AS_DEFAULT else (self.target,)
+        self._reader = reader
+
+    @cached_property
+    def retention(self) -> Retention:
+        """The first use may request the storages' configuration."""
+        return fetch_retention(self._reader, self.row)
+
+    def may_share_backups(self, other: JobScope) -> bool:
+        is_same_target = other.target in self._targets
+        return other is not self and is_same_target and not self._vm_ids.isdisjoint(other._vm_ids)
+
+
+def explain_retentions_of_machine(reader: ClusterReader, machine: Machine) -> Iterator[str]:
     """Describe the retention of each enabled job that covers a machine.
 
     Example: job "nightly" keeps daily 7, weekly 4
     """
-    for job in fetch_enabled_jobs(reader):
-        if job_includes_machine(job, machine):
-            yield f"{format_jobs([job])} {explain_retention(reader, job, [machine])}"
+    jobs = [job for job in fetch_enabled_jobs(reader) if job_includes_machine(job, machine)]
+    for job, retention in explain_retentions(reader, jobs, [machine]):
+        yield f"{format_jobs([job])} {retention}"
 
 
-def explain_retention(
+def explain_retentions(
     reader: ClusterReader,
-    job: BackupJobRow,
+    jobs: list[BackupJobRow],
     machines: Collection[Machine],
     reads_storage: bool = True,
-) -> str:
-    """Describe a job's retention, and name the other jobs that shorten it for `machines`.
+) -> Iterator[tuple[BackupJobRow, str]]:
+    """Describe each enabled job's retention, and name the others that shorten it for `machines`.
 
     Without `reads_storage`, the storage's retention is requested only to compare jobs.
     """
-    if protects_backups(job):
-        return "protects its backups from pruning"
-    others = _fetch_jobs_with_same_backups(reader, job, machines)
-    if not (others or reads_storage or job.get("dumpdir") or parse_job_retention(job)):
-        return UNREAD_STORAGE
-    setting = explain_setting(reader, job)
-    retention = fetch_retention(reader, job)
+    scopes = {job["id"]: JobScope(reader, job, machines) for job in fetch_enabled_jobs(reader)}
+    for job in jobs:
+        scope = scopes[job["id"]]
+        others = [other for other in scopes.values() if scope.may_share_backups(other)]
+        if scope.protects_backups:
+            yield job, "protects its backups from pruning"
+        elif others or reads_storage or job.get("dumpdir") or parse_job_retention(job):
+            yield job, explain_setting(reader, job) + _explain_other_jobs(scope, others)
+        else:
+            yield job, UNREAD_STORAGE
+
+
+def _explain_other_jobs(job: JobScope, others: list[JobScope]) -> str:
+    """Return the clause that follows a job's setting, with a leading comma, or ""."""
     pruning = []
     counted = []  # keep-last counts the backups of all jobs, except protected ones
     for other in others:
-        other_retention = fetch_retention(reader, other)
-        keeps_less = _may_prune_more(other_retention, retention)
-        may_prune = keeps_less or probe_overrides(reader, other, job)
-        if may_prune:
+        if may_prune := _may_prune_more(other.retention, job.retention):
             pruning.append(other)
-        is_known_to_prune = may_prune and other_retention
-        if "last" in retention and not (is_known_to_prune or protects_backups(other)):
+        is_known_to_prune = may_prune and other.retention
+        if "last" in job.retention and not (is_known_to_prune or other.protects_backups):
             counted.append(other)
+    clause = ""
     if counted:
-        verb = "count" if _have_same_target(job, counted) else "may count"
-        setting += f", but the backups of {format_jobs(counted)} {verb} towards that too"
-    if not pruning:
-        return setting
-    subject = f"{'and' if counted else 'but'} {format_jobs(pruning)}"
-    is_known = all(fetch_retention(reader, other) for other in pruning)
-    if not (is_known and _have_same_target(job, pruning)):
-        return f"{setting}, {subject} may prune the same backups by another retention"
-    verb = inflect(pruning, "prunes", "prune")
-    owner = inflect(pruning, "its", "their")
-    return f"{setting}, {subject} {verb} the same backups by {owner} own retention"
+        verb = "count" if all(other.target == job.target for other in counted) else "may count"
+        names = _join_job_names([other.name for other in counted])
+        clause += f", but the backups of {names} {verb} towards that too"
+    if pruning:
+        is_known = all(other.retention and other.target == job.target for other in pruning)
+        verb = inflect(pruning, "prunes", "prune") if is_known else "may prune"
+        names = _join_job_names([other.name for other in pruning])
+        conjunction = "and" if counted else "but"
+        clause += f", {conjunction} {names} {verb} the same backups by another retention"
+    return clause
 
 
 def explain_setting(reader: ClusterReader, job: BackupJobRow) -> str:
@@ -95,37 +123,21 @@ def explain_setting(reader: ClusterReader, job: BackupJobRow) -> str:
         name = quote(sanitize(storage, 80))
         setting = _format_retention(retention, fetch_storage_config(reader, storage).get("type"))
         return f"sets no retention, and the setting of storage {name} {setting}"
-    is_known = job.get("dumpdir") or (storage and not reader.fetch_error(STORAGE_CONFIGS))
+    # Proxmox omits the storages that the token cannot see.
+    is_known = job.get("dumpdir") or (storage and fetch_storage_config(reader, storage))
     return "sets no retention" if is_known else UNREAD_STORAGE
 
 
 def format_jobs(jobs: Iterable[BackupJobRow]) -> str:
     """Example: jobs "nightly", "weekly"."""
-    names = [quote(get_job_name(job)) for job in jobs]
+    return _join_job_names([quote(get_job_name(job)) for job in jobs])
+
+
+def _join_job_names(names: list[str]) -> str:
     return f"{inflect(names, 'job', 'jobs')} {join_truncated(names)}"
 
 
-def _have_same_target(job: BackupJobRow, others: list[BackupJobRow]) -> bool:
-    return all(get_job_target(other) == get_job_target(job) for other in others)
-
-
-def _fetch_jobs_with_same_backups(
-    reader: ClusterReader, job: BackupJobRow, machines: Collection[Machine]
-) -> list[BackupJobRow]:
-    own_machines = [machine for machine in machines if job_includes_machine(job, machine)]
-    return [
-        other
-        for other in fetch_enabled_jobs(reader)
-        if _may_be_same_target(get_job_target(other), get_job_target(job))
-        if other["id"] != job["id"]
-        if any(job_includes_machine(other, machine) for machine in own_machines)
-    ]
-
-
-def _may_be_same_target(first: Target, second: Target) -> bool:
-    return first == second or {first, second} == set(LOCAL_AS_DEFAULT)
-
-
+@lru_cache(maxsize=1024)  # each job is compared with each other job
 def _may_prune_more(other: Retention, own: Retention) -> bool:
     if not other:  # vzdump.conf applies
         return bool(own)

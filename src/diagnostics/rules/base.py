@@ -309,6 +309,7 @@ class Finding(NamedTuple):
     storages: NodeStorages = ()
     suspects: NodeStorages = ()
     machines: Sequence[Machine] = ()
+    may_be_cut: bool = True  # False if a part of its advice would do harm
     rule: Rule | None = None  # filled in by `run_rules`
 
     @property

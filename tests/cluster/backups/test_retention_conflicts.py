@@ -1,172 +1,238 @@
-"""Compare the conflicts between seeded pairs of jobs with a simulation of their archives."""
+"""Follow the advice on retentions literally, and simulate what Proxmox then keeps."""
 
 import os
 import random
-from bisect import bisect
-from datetime import UTC, datetime, timedelta
-from itertools import count, islice, takewhile
-from typing import NamedTuple
-from unittest.mock import Mock
+from datetime import datetime, timedelta
+from functools import partial
 from zoneinfo import ZoneInfo
 
 import pytest
 
-from src.cluster.backups.backups import BackupJob, get_job_target
-from src.cluster.backups.retention_conflicts import fetch_retention_conflicts
+from tests.support.backup_nights import call_this_morning
+from tests.support.pruning import (
+    SCHEDULES,
+    START,
+    Job,
+    add_jobs,
+    list_periods,
+    list_warnings,
+    parse_advice,
+    prune,
+    simulate,
+)
 
-START = datetime(2026, 1, 5, tzinfo=UTC)
-PAIRS = int(os.environ.get("RETENTION_SEEDS", "50"))
-MAX_COMPARED_ARCHIVES = 60  # of a job that prunes nothing
-# Whether a job runs on a day, and at how many hours of that day
-SCHEDULES = {
-    "nightly": (lambda day: True, 1),
-    "twice a day": (lambda day: True, 2),
-    "every four hours": (lambda day: True, 6),
-    "workdays": (lambda day: day.weekday() < 5, 1),
-    "twice a week": (lambda day: day.weekday() in (2, 5), 1),
-    "weekly": (lambda day: day.weekday() == 6, 1),
-    "monthly": (lambda day: day.day == 1, 1),
+SEEDS = int(os.environ.get("RETENTION_SEEDS", "8"))
+GUESTS = (100, 101, 200)
+MAX_COUNTS = {"last": 14, "hourly": 12, "daily": 14, "weekly": 6, "monthly": 6, "yearly": 2}
+DAYS_BY_OPTION = {"daily": 1, "weekly": 7, "monthly": 31, "yearly": 366}
+# The option that counts a job's runs. The backups within a day are not promised.
+OPTION_BY_SCHEDULE = dict.fromkeys(("nightly", "workdays", "twice-weekly"), "daily")
+OPTION_BY_SCHEDULE |= {"weekly": "weekly", "monthly": "monthly"}
+YEAR = 365
+EARLY = timedelta(minutes=30)  # before the default time of a job
+
+
+@pytest.fixture
+def call(monkeypatch):
+    return partial(call_this_morning, monkeypatch)
+
+
+def follow_advice(jobs, advice):
+    return [job._replace(retention=advice.get(str(n), job.retention)) for n, job in enumerate(jobs)]
+
+
+def count_periods(archives, option):
+    return len({list_periods(archive)[option] for archive in archives})
+
+
+def test_a_weekly_count_deletes_the_other_archives_of_its_weeks():
+    nightly = Job("nightly", {"daily": 7, "weekly": 4})
+    *_, archives = simulate([nightly], 69).values()  # until a Saturday
+    sunday = archives[-1] + timedelta(1)
+    assert len(archives) == 11
+    assert len(set(archives).difference(prune([*archives, sunday], {"weekly": 4}))) == 8
+
+
+def test_a_weekly_count_deletes_a_months_last_archive_in_favour_of_that_weeks_sunday():
+    march_31, april_5, april_12 = (START + timedelta(days) for days in (85, 90, 97))
+    archives = [march_31, april_5, april_12]
+    assert prune(archives, {"monthly": 6}) == [march_31, april_12]
+    assert prune(archives, {"weekly": 4, "monthly": 6}) == [april_5, april_12]
+
+
+ADVICE_BY_JOBS = {
+    "a second nightly job": (
+        [("nightly", {"daily": 7, "weekly": 4}), ("nightly", {"last": 2})],
+        [{"last": 2, "daily": 7, "weekly": 4}] * 2,
+    ),
+    "three generations by Keep Last": (
+        [("nightly", {"last": 7}), ("weekly", {"last": 4}), ("monthly", {"last": 6})],
+        [{"last": 7, "weekly": 4, "monthly": 6}] * 3,
+    ),
+    "a weekly job with only a weekly count": (
+        [("nightly", {"daily": 7}), ("weekly", {"weekly": 4})],
+        [{"daily": 7, "weekly": 4}] * 2,
+    ),
+    "a monthly job with only a monthly count": (
+        [("nightly", {"daily": 7, "weekly": 4, "monthly": 6}), ("monthly", {"monthly": 6})],
+        [None, {"daily": 7, "weekly": 4, "monthly": 6}],
+    ),
+    "a day of hourly backups": (
+        [("nightly", {"last": 7}), ("hourly", {"last": 24})],
+        [{"last": 7, "daily": 7}, {"last": 24, "daily": 7}],
+    ),
+    "four days of hourly backups": (
+        [("nightly", {"daily": 3, "monthly": 6}), ("hourly", {"last": 96})],
+        [{"daily": 5, "monthly": 6}, {"last": 96, "daily": 5, "monthly": 6}],
+    ),
+    "Keep Last and Keep Hourly add up": (
+        [("nightly", {"monthly": 6}), ("four-hourly", {"last": 6, "hourly": 12})],
+        [{"daily": 4, "monthly": 6}, {"last": 6, "hourly": 12, "daily": 4, "monthly": 6}],
+    ),
+    "a frequent job's higher Keep Daily": (
+        [("nightly", {"monthly": 6}), ("hourly", {"last": 24, "daily": 9})],
+        [{"daily": 9, "monthly": 6}, {"last": 24, "daily": 9, "monthly": 6}],
+    ),
+    "a monthly job without pruning": (
+        [("nightly", {"daily": 7}), ("monthly", {})],
+        [{"daily": 7, "monthly": 7}, None],
+    ),
+    "equal retentions at different intervals": (
+        [("nightly", {"last": 4}), ("weekly", {"last": 4})],
+        [{"last": 4, "weekly": 4}] * 2,
+    ),
+    "workdays are not rarer than nights": (
+        [("nightly", {"last": 2}), ("workdays", {"last": 10})],
+        [{"last": 10}, None],
+    ),
+    "runs that are restated in days": (
+        [("workdays", {"last": 2}), ("twice-weekly", {"last": 4})],
+        [{"last": 4, "daily": 10}] * 2,
+    ),
+    "half is kept": ([("nightly", {"daily": 14}), ("weekly", {"daily": 7})], [None, None]),
+    "a rare job's finer counts": (
+        [("nightly", {"daily": 7}), ("monthly", {"daily": 7, "last": 3})],
+        [None, None],
+    ),
+    "a job without pruning asks for no days": (
+        [("nightly", {"weekly": 1}), ("nightly", {})],
+        [None, None],
+    ),
 }
-MAX_COUNTS = {"last": 14, "hourly": 12, "daily": 14, "weekly": 6, "monthly": 4}
-PERIOD_BY_UNIT = {  # in the order in which Proxmox applies the options
-    "last": lambda time: time,
-    "hourly": lambda time: (time.date(), time.hour),
-    "daily": lambda time: time.date(),
-    "weekly": lambda time: time.isocalendar()[:2],
-    "monthly": lambda time: (time.year, time.month),
-}
 
 
-class Job(NamedTuple):
-    schedule: str
-    offset: timedelta
-    retention: dict[str, int]  # empty if the job prunes nothing
-    is_protected: bool = False
-
-    def iterate_runs(self, start=START):
-        runs_on, times = SCHEDULES[self.schedule]
-        for day in filter(runs_on, (start + timedelta(n) for n in count())):
-            yield from (day + self.offset + timedelta(n / times) for n in range(times))
+@pytest.mark.parametrize("state", ADVICE_BY_JOBS)
+def test_the_advice_has_these_counts_and_ends_the_warning(call, state):
+    settings, expected = ADVICE_BY_JOBS[state]
+    jobs = [Job(*setting) for setting in settings]
+    advice = parse_advice(call(*add_jobs(*jobs)))
+    assert [advice.get(str(n)) for n in range(len(jobs))] == expected
+    assert not (advice and list_warnings(call(*add_jobs(*follow_advice(jobs, advice)))))
 
 
-def generate_job(generator, minute):
-    units = generator.sample(list(MAX_COUNTS), generator.choice([0, 1, 1, 1, 2, 2, 3]))
-    return Job(
-        generator.choice(["nightly", *SCHEDULES]),
-        timedelta(hours=generator.randrange(4), minutes=minute),
-        {unit: generator.randint(1, MAX_COUNTS[unit]) for unit in units},
-        generator.random() < 0.1,
+def test_the_advice_for_a_nightly_and_a_weekly_job_keeps_the_histories_of_both(call):
+    jobs = [Job("nightly", {"daily": 7}), Job("weekly", {"weekly": 4}, EARLY)]
+    jobs = follow_advice(jobs, parse_advice(call(*add_jobs(*jobs))))
+    for archives in list(simulate(jobs, 90).values())[-30:]:
+        assert count_periods(archives[-7:], "daily") == 7
+        assert count_periods(archives, "weekly") >= 5
+
+
+def test_a_quiet_group_passes_the_advice_on_and_adds_its_own_counts(call):
+    jobs = add_jobs(
+        Job("nightly", {"daily": 2}),
+        Job("nightly", {"daily": 14}, vm_ids=(100, 101)),
+        Job("nightly", {"daily": 20}, vm_ids=(101, 200)),
+        Job("weekly", {"last": 20, "daily": 1}, vm_ids=(200,)),
     )
+    expected = {job: {"last": 20, "daily": 20} for job in "0123"}
+    for answer in (call(*jobs), call(*jobs, tool="list_machines", name="100")):
+        assert parse_advice(answer) == expected
+        assert 'backups of VM 100 (db) from storage "nas"' in answer.text
+    assert not list_warnings(call(*jobs, tool="list_machines", name="101"))
 
 
-def prune(archives, retention):
-    """Return the archives that `prune_mark_backup_group` in Storage.pm keeps, oldest first."""
-    kept = set()
-    for unit, get_period in PERIOD_BY_UNIT.items():
-        covered = set(map(get_period, kept))
-        limit = len(covered) + retention.get(unit, 0)
-        for archive in reversed(archives):
-            if len(covered) == limit:
-                break
-            if get_period(archive) not in covered:
-                covered.add(get_period(archive))
-                kept.add(archive)
-    return sorted(kept)
-
-
-def simulate(jobs, days):
-    """Return each run's time and the unprotected archives after it."""
-    end = START + timedelta(days)
-    runs = [(time, job) for job in jobs for time in takewhile(end.__gt__, job.iterate_runs())]
-    archives = []
-    states = {}
-    for time, job in sorted(runs):
-        archives = archives if job.is_protected else [*archives, time]
-        archives = states[time] = prune(archives, job.retention) if job.retention else archives
-    return states
-
-
-def fetch_conflicts(*jobs, start=START):
-    machine = Mock(vm_id=100)
-    backup_jobs = []
-    for index, job in enumerate(jobs):
-        retention = {f"keep-{unit}": n for unit, n in (job.retention or {"all": 1}).items()}
-        row = {"schedule": index, "next-run": 1, "enabled": 1, "remove": 1, "storage": "nas"}
-        row |= {"prune-backups": retention, "protected": job.is_protected}
-        target = get_job_target(row)
-        backup_jobs.append(BackupJob(index, "", True, target, [machine], row, frozenset(), 0, 0))
-
-    def list_runs(endpoint):
-        job = jobs[int(endpoint.path.partition("schedule=")[2][0])]
-        return [int(time.timestamp()) for time in islice(job.iterate_runs(start), 100)]
-
-    return fetch_retention_conflicts(Mock(fetch_list=list_runs), backup_jobs)
-
-
-def measure_loss(states, keeper_states):
-    """Add up how far each archive that the keeper alone would have is from the nearest real one.
-
-    The oldest archive would not show a loss, because two jobs can leave holes.
-    """
-    loss = timedelta()
-    expected = []
-    for time, archives in states.items():
-        expected = keeper_states.get(time, expected)
-        for lost in set(expected[-MAX_COMPARED_ARCHIVES:]).difference(archives):
-            index = bisect(archives, lost)
-            loss += min(abs(lost - near) for near in archives[max(0, index - 1) : index + 1])
-    return loss
-
-
-def follow_advice(job):
-    raised = {unit: job.retention.get(unit, 0) + 12 for unit in ("daily", "weekly", "monthly")}
-    return job._replace(retention=job.retention | raised)
-
-
-def test_each_conflict_loses_a_backup_and_the_advice_lengthens_the_history():
-    conflict_count = 0
-    for seed in range(PAIRS):
-        generator = random.Random(seed)
-        jobs = [generate_job(generator, minute) for minute in (0, 30)]
-        for conflict in fetch_conflicts(*jobs):
-            conflict_count += 1
-            pruner, keeper = jobs[conflict.pruner.id], jobs[conflict.keeper.id]
-            advised = [pruner, keeper] if conflict.is_keeper_too_short else [pruner]
-            assert all(job.retention for job in advised), (seed, jobs)
-            improved = [follow_advice(job) if job in advised else job for job in jobs]
-            days = 600 if keeper.schedule == "monthly" else 200
-            alone = simulate([keeper], days)
-            loss = measure_loss(simulate(jobs, days), alone)
-            assert loss > measure_loss(simulate(improved, days), alone), (seed, jobs)
-    assert conflict_count > PAIRS / 4
-
-
-def test_a_job_adds_only_one_archive_a_day_to_a_daily_count():
-    keeper = Job("weekly", timedelta(hours=1), {"monthly": 2})
-    pruner = Job("every four hours", timedelta(hours=2), {"daily": 14})
-    assert not [conflict for conflict in fetch_conflicts(keeper, pruner) if conflict.pruner.id == 1]
+def test_a_job_that_prunes_nothing_links_no_groups(call):
+    answer = call(
+        *add_jobs(
+            Job("nightly", {"daily": 7}),
+            Job("monthly", {}, vm_ids=(100, 101)),
+            Job("nightly", {"weekly": 2}, vm_ids=(101,)),
+        )
+    )
+    assert len(list_warnings(answer)) == 2
+    assert parse_advice(answer) == {
+        "0": {"daily": 7, "monthly": 7},
+        "2": {"weekly": 2, "monthly": 7},
+    }
 
 
 @pytest.mark.parametrize("month", [2, 4, 9])
-@pytest.mark.parametrize("schedule", ["nightly", "workdays"])
-def test_a_conflict_at_the_limit_does_not_depend_on_the_date(schedule, month):
-    keeper = Job(schedule, timedelta(hours=6), {"daily": 6})
-    pruner = Job(schedule, timedelta(hours=22), {"daily": 3})
-    for day in range(1, 8):
-        start = datetime(2026, month, day, tzinfo=ZoneInfo("Europe/Paris"))
-        assert len(fetch_conflicts(keeper, pruner, start=start)) == 1
+@pytest.mark.parametrize(("kept", "is_conflict"), [(14, False), (13, True)])
+def test_the_limit_does_not_depend_on_a_clock_change(call, month, kept, is_conflict):
+    jobs = Job("nightly", {"last": kept}), Job("nightly", {"daily": 14, "weekly": 2})
+    start = datetime(2026, month, 3, tzinfo=ZoneInfo("Europe/Paris"))
+    assert bool(list_warnings(call(*add_jobs(*jobs, start=start)))) is is_conflict
 
 
-@pytest.mark.parametrize(("daily", "is_conflict"), [(3, True), (14, False)])
-def test_frequent_backups_use_up_only_one_daily_count_a_day(daily, is_conflict):
-    keeper = Job("weekly", timedelta(hours=1), {"monthly": 3})
-    pruner = Job("every four hours", timedelta(hours=2), {"last": 6, "daily": daily})
-    *_, archives = simulate([keeper, pruner], 100).values()
-    assert (archives[0].month > 2) is is_conflict
-    assert any(c.pruner.id == 1 for c in fetch_conflicts(keeper, pruner)) is is_conflict
+def generate_jobs(generator):
+    jobs = []
+    for number in range(generator.randint(2, 4)):
+        options = generator.sample(list(MAX_COUNTS), generator.choice([0, 1, 1, 1, 2, 2, 3]))
+        jobs.append(
+            Job(
+                generator.choice(["nightly", *(name for name in SCHEDULES if name != "hourly")]),
+                {option: generator.randint(1, MAX_COUNTS[option]) for option in options},
+                timedelta(hours=generator.randrange(4), minutes=10 * number),
+                tuple(generator.sample(GUESTS, generator.randint(1, 3))),
+                is_protected=generator.random() < 0.1,
+            )
+        )
+    return jobs
 
 
-def test_a_nightly_job_with_weekly_counts_prunes_a_monthly_jobs_backups():
-    keeper = Job("monthly", timedelta(hours=1), {"monthly": 4})
-    pruner = Job("nightly", timedelta(hours=2), {"daily": 5, "weekly": 6})
-    assert any(conflict.pruner.id == 1 for conflict in fetch_conflicts(keeper, pruner))
+def list_asks(job):
+    """Return the numbers of days, weeks, months and years for which a job wants an archive."""
+    if job.is_protected:
+        return {}
+    if job.retention.keys() == {"last"} and job.schedule in OPTION_BY_SCHEDULE:
+        return {OPTION_BY_SCHEDULE[job.schedule]: job.retention["last"]}
+    return {option: n for option, n in job.retention.items() if option in DAYS_BY_OPTION}
+
+
+def assert_history_is_kept(jobs, advised):
+    """Run a guest's jobs for a year, and then with the advice until the history has filled."""
+    asks = [*list_asks(job).items() for job in jobs]
+    shortest = min(DAYS_BY_OPTION[OPTION_BY_SCHEDULE.get(job.schedule, "daily")] for job in jobs)
+    days = max((n * max(DAYS_BY_OPTION[option], shortest) for option, n in asks), default=0)
+    *_, archives = simulate(jobs, YEAR).values()
+    filled = START + timedelta(YEAR + days)
+    for time, kept in simulate(advised, days + 62, START + timedelta(YEAR), archives).items():
+        for option, count in asks if time > filled else ():
+            assert 2 * count_periods(kept, option) >= count, (time, option)
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_the_advice_lowers_no_count_ends_the_warning_and_keeps_the_history(call, seed):
+    generator = random.Random(seed)
+    advice = {}
+    while not advice:
+        jobs = generate_jobs(generator)
+        overview = call(*add_jobs(*jobs))
+        advice = parse_advice(overview)
+    advised = follow_advice(jobs, advice)
+    for job, new in zip(jobs, advised, strict=True):
+        assert bool(job.retention) is bool(new.retention)
+        assert all(new.retention[option] >= count for option, count in job.retention.items())
+    assert not list_warnings(call(*add_jobs(*advised)))
+
+    advice_of_lookups = {}
+    for vm_id in GUESTS:
+        own_advice = parse_advice(call(*add_jobs(*jobs), tool="list_machines", name=str(vm_id)))
+        assert own_advice.items() <= advice.items()
+        assert bool(own_advice) is any(f" {vm_id} (" in line for line in list_warnings(overview))
+        advice_of_lookups |= own_advice
+        own = [n for n, job in enumerate(jobs) if vm_id in job.vm_ids]
+        if any(str(n) in advice for n in own):
+            assert_history_is_kept([jobs[n] for n in own], [advised[n] for n in own])
+    assert advice_of_lookups == advice

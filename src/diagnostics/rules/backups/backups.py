@@ -82,7 +82,9 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     machines = [machine for machine in context.fetch_machines() if not machine.template]
     jobs = fetch_backup_jobs(context.reader, machines)
     # This may wait for the storages' configuration, which must not delay the logs.
-    conflicts = context.reader.api.submit(fetch_retention_conflicts, context.reader, jobs)
+    conflicts = context.reader.api.submit(
+        fetch_retention_conflicts, context.reader, jobs, context.fetch_all_machines()
+    )
     due = find_due_backups(jobs)
     history = context.fetch_history()
     record = fetch_backup_record(history, context.fetch_machines(), due)

@@ -1,69 +1,106 @@
 """Warn of a backup job that is set to delete the backups that another job would keep.
 
-The advice only adds to a retention. One retention for both jobs would delete an hourly job's
-backups, and a move to another storage could leave a job's backups unpruned.
+The advice only raises counts, and names every job to change, because a change of only some of them
+can delete more. So the warning is never cut: with over 500 linked jobs, it may not fit into an
+answer. Protection comes first, because even a new Keep Weekly can delete a month's last backup.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import BackupJob, get_job_name
-from ....cluster.backups.retention import parse_job_retention
+from ....cluster.backups.backups import BACKUP_JOBS, BackupJob, get_job_name
+from ....cluster.backups.retention import (
+    KEEP_ALL,
+    Retention,
+    fetch_retention,
+    probe_limited_without_pruning,
+    protects_backups,
+)
 from ....cluster.backups.retention_conflicts import RetentionConflict
-from ....text.formatting import group_by, pluralize
+from ....text.formatting import group_by, inflect, join_present, join_with_and, pluralize
 from ....text.names import format_names_or_count
 from ....text.sanitize import quote
 from ....transport.reader import ClusterReader
 from ...explanations.backup_jobs import format_schedule
 from ...explanations.backup_targets import format_target
-from ...explanations.retentions import explain_setting, format_jobs
+from ...explanations.retentions import explain_setting
 from ..base import Finding, Severity
 
-MAX_CONFLICTS_PER_TARGET = 3
+MAX_DESCRIBED_JOBS = 6
 EXPLANATION = (
     "A job counts and prunes all of a machine's backups there, whichever job made them, except "
     "those marked Protected."
 )
 
+type JobNames = dict[BackupJob, str]
+
 
 def check_pruned_backups(
     reader: ClusterReader, conflicts: list[RetentionConflict]
 ) -> Iterator[Finding]:
-    for group in group_by(conflicts, lambda conflict: conflict.pruner.target).values():
-        shown = group[:MAX_CONFLICTS_PER_TARGET]
-        sentences = [_describe_conflict(conflict) for conflict in shown]
-        if omitted := len(group) - len(shown):
-            sentences.append(f"Not listed: {pluralize(omitted, 'more such pair')} of jobs.")
-        jobs = dict.fromkeys(
-            job for conflict in shown for job in (conflict.pruner, conflict.keeper)
+    name_counts = Counter(map(get_job_name, reader.fetch_list(BACKUP_JOBS)))
+    for conflict in conflicts:
+        jobs = conflict.jobs
+        names = {job: _format_unique_name(job, name_counts) for job in jobs}
+        omitted = len(jobs[MAX_DESCRIBED_JOBS:])
+        text = join_present(
+            f"One backup job is set to delete backups of {format_names_or_count(conflict.machines)}"
+            f" from {format_target(jobs[0].target)} that another job would keep if it ran alone.",
+            "Older backups may be gone already.",
+            *(_explain_job(reader, job, names[job]) for job in jobs[:MAX_DESCRIBED_JOBS]),
+            omitted and f"Not described: {pluralize(omitted, 'more job')}.",
+            EXPLANATION,
+            "To fix this, first mark any backup that must stay as Protected.",
+            _format_advice(conflict, names),
+            *_explain_jobs_without_pruning(reader, names),
+            separator=" ",
         )
-        sentences += [_explain_job(reader, job) for job in jobs]
-        yield Finding(Severity.WARNING, " ".join([*sentences, EXPLANATION, _format_advice(shown)]))
+        yield Finding(Severity.WARNING, text, may_be_cut=False)
 
 
-def _describe_conflict(conflict: RetentionConflict) -> str:
-    return (
-        f"Backup {format_jobs([conflict.pruner.row])} is set to delete backups of "
-        f"{format_names_or_count(conflict.machines)} from {format_target(conflict.pruner.target)} "
-        f"that {format_jobs([conflict.keeper.row])} alone would keep."
-    )
+def _format_unique_name(job: BackupJob, name_counts: Counter[str]) -> str:
+    name = get_job_name(job.row)
+    return quote(name) if name_counts[name] == 1 else f"{quote(name)} (ID {quote(job.id)})"
 
 
-def _explain_job(reader: ClusterReader, job: BackupJob) -> str:
-    name = quote(get_job_name(job.row))
-    return f"Job {name}, with {format_schedule(job.row)}, {explain_setting(reader, job.row)}."
+def _format_all_jobs(jobs: list[BackupJob], names: JobNames) -> str:
+    return f"{inflect(jobs, 'job', 'jobs')} {join_with_and([names[job] for job in jobs])}"
 
 
-def _format_advice(conflicts: list[RetentionConflict]) -> str:
-    pruners = [conflict.pruner for conflict in conflicts]
-    keepers = [conflict.keeper for conflict in conflicts if conflict.is_keeper_too_short]
-    jobs = [job.row for job in dict.fromkeys(pruners + keepers)]
-    first_step = ""
-    if without_retention := [job for job in jobs if not parse_job_retention(job)]:
-        first_step = (
-            f"first copy the storage's counts into {format_jobs(without_retention)}, because a "
-            "job's retention replaces its storage's. Then "
+def _explain_job(reader: ClusterReader, job: BackupJob, name: str) -> str:
+    schedule = format_schedule(job.row) or "no schedule"
+    protection = " and protected backups" if protects_backups(job.row) else ""
+    return f"Job {name}, with {schedule}{protection}, {explain_setting(reader, job.row)}."
+
+
+def _format_advice(conflict: RetentionConflict, names: JobNames) -> str:
+    advised = [job for job in conflict.jobs if job in conflict.advice]
+    steps = []
+    for retention, jobs in group_by(advised, conflict.advice.__getitem__).items():
+        is_all_described = jobs == conflict.jobs and len(jobs) <= MAX_DESCRIBED_JOBS
+        subject = "each of these jobs" if is_all_described else _format_all_jobs(jobs, names)
+        total = pluralize(sum(retention.values()), "backup")
+        steps.append(
+            f"of {subject} to {_format_options(retention)} (which keeps up to {total} of each of "
+            f"{inflect(jobs, 'its', 'their')} machines)"
         )
-    return (
-        f"For a longer history, if there is room, {first_step}add or raise Keep Daily, Keep Weekly "
-        f"or Keep Monthly in the retention of {format_jobs(jobs)}, and lower no count."
-    )
+    return f"Then, if there is room, set the retention {', and that '.join(steps)}."
+
+
+def _format_options(retention: Retention) -> str:
+    """Use the labels of the web interface. Example: Keep Daily 7 and Keep Weekly 8."""
+    return join_with_and([f"Keep {option.title()} {count}" for option, count in retention.items()])
+
+
+def _explain_jobs_without_pruning(reader: ClusterReader, names: JobNames) -> Iterator[str]:
+    unprotected = [job for job in names if not protects_backups(job.row)]
+    if limited := [job for job in unprotected if probe_limited_without_pruning(reader, job.row)]:
+        yield (
+            f'Also tick "Keep all backups" in {_format_all_jobs(limited, names)}: with remove=0, '
+            "a job fails once a machine has as many backups as its retention allows."
+        )
+    if keeping := [job for job in unprotected if fetch_retention(reader, job.row) == KEEP_ALL]:
+        yield (
+            f"Even then, the older backups of {_format_all_jobs(keeping, names)} are pruned by "
+            "another job. Higher counts in all jobs that prune keep more of them."
+        )

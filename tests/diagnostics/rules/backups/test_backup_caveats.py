@@ -20,7 +20,7 @@ from tests.support.rrd import build_rrd_rows
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task
 
 GIB = 1 << 30
-PRUNING = 'keeps monthly 12, but job "nightly" prunes the same backups by its own retention'
+PRUNING = 'keeps monthly 12, but job "nightly" prunes the same backups by another retention'
 # From QMPClient.pm in qemu-server 8 and 9
 THAW_ERRORS = [
     f"VM 100 {peer} command 'guest-fsfreeze-thaw' failed - got timeout" for peer in ("qmp", "qga")
@@ -65,9 +65,12 @@ def test_a_job_that_no_other_prunes_gains_no_words(call, nightly, monthly):
 
 
 def test_a_job_that_protects_its_backups_is_given_no_retention(call):
-    text = call(*add_jobs({}, {"protected": 1})).text
-    assert "protects its backups from pruning." in text
-    assert "monthly 12" not in text
+    data = call(*add_jobs({}, {"protected": 1})).data
+    good_news = " ".join(data["good_news"])
+    assert "protects its backups from pruning." in good_news
+    assert "monthly 12" not in good_news
+    # It still prunes the other job's backups.
+    assert '"21:00" and protected backups, keeps monthly 12.' in data["attention"][0]
 
 
 @pytest.mark.parametrize(("setting", "is_pruned"), [("keep-last=3", True), ("keep-all=1", False)])

@@ -5,15 +5,14 @@ from functools import partial
 import pytest
 
 from tests.support.backup_nights import LAST_NIGHT, call_this_morning
-from tests.support.overrides import set_response
+from tests.support.overrides import set_resource, set_response
+from tests.support.pruning import list_warnings, parse_advice
 from tests.support.replay import record_requests
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job
 
 NIGHTLY = {"schedule": "21:00"}
 WEEKLY = {"schedule": "thu 21:00", "every": 7 * DAY}
 HOURLY = {"schedule": "hourly", "every": HOUR}
-MONTHLY = {"schedule": "*-17 21:00", "every": 30 * DAY}
-ADVICE = "add or raise Keep Daily, Keep Weekly or Keep Monthly in the retention of"
 
 
 def keep(**counts):
@@ -44,21 +43,29 @@ def call(monkeypatch):
 
 @pytest.fixture
 def find_warnings(call):
-    def find_warnings(*overrides, **arguments):
-        data = call(*overrides, **arguments).data
-        return [line for line in data.get("attention", data["notes"]) if "set to delete" in line]
-
-    return find_warnings
+    return lambda *overrides, **arguments: list_warnings(call(*overrides, **arguments))
 
 
 def test_the_warning_names_both_jobs_and_their_common_machines(find_warnings):
     (warning,) = find_warnings(*add_jobs({"vmid": "100,101,200"}, {"vmid": "100,102,200"}))
     assert warning == (
-        'WARNING: Backup job "B" is set to delete backups of VM 100 (db), CT 200 (web) from '
-        'storage "nas" that job "A" alone would keep. Job "B", with schedule "20:30", keeps last '
-        '2. Job "A", with schedule "21:00", keeps daily 7, weekly 4. A job counts and prunes all '
-        "of a machine's backups there, whichever job made them, except those marked Protected. "
-        f'For a longer history, if there is room, {ADVICE} job "B", and lower no count.'
+        "WARNING: One backup job is set to delete backups of VM 100 (db), CT 200 (web) from "
+        'storage "nas" that another job would keep if it ran alone. Older backups may be gone '
+        'already. Job "A", with schedule "21:00", keeps daily 7, weekly 4. Job "B", with schedule '
+        '"20:30", keeps last 2. A job counts and prunes all of a machine\'s backups there, '
+        "whichever job made them, except those marked Protected. To fix this, first mark any "
+        "backup that must stay as Protected. Then, if there is room, set the retention of each of "
+        "these jobs to Keep Last 2, Keep Daily 7 and Keep Weekly 4 (which keeps up to 13 backups "
+        "of each of their machines)."
+    )
+
+
+def test_jobs_with_different_advice_are_named(find_warnings):
+    (warning,) = find_warnings(*add_jobs(keep(last=7), HOURLY | keep(last=24)))
+    assert warning.endswith(
+        'set the retention of job "A" to Keep Last 7 and Keep Daily 7 (which keeps up to 14 '
+        'backups of each of its machines), and that of job "B" to Keep Last 24 and Keep Daily 7 '
+        "(which keeps up to 31 backups of each of its machines)."
     )
 
 
@@ -69,14 +76,25 @@ def test_only_the_lookup_of_a_machine_in_both_jobs_has_the_warning(find_warnings
     assert not find_warnings(*jobs, tool="list_machines", name="101")
 
 
+def test_a_template_links_jobs_but_gets_no_warning(call):
+    template = set_resource("qemu/101", template=1, status="stopped")
+    third = add_job("C", **keep(last=1), vmid="101")
+    answer = call(*add_jobs({"vmid": "100,101"}), third, template)
+    assert parse_advice(answer).keys() == {"A", "B", "C"}
+    assert "backups of VM 100 (db) from" in answer.text
+
+
 CONFLICTS = {
-    "half the history, and three days less": (keep(last=6), keep(last=3)),
-    "A prunes nothing": (keep(all=1), keep(last=5)),
+    "under half the history": (keep(last=7), keep(last=3)),
+    "counts with leading zeros": (keep(last="010"), keep(last="02")),
+    "A prunes nothing": (keep(all=1), keep(last=3)),
+    "A has only counts of 0": (keep(last="0"), keep(last=3)),
     "A removes nothing": ({"remove": 0}, {}),
     "B protects its own backups": ({}, {"protected": 1}),
     "both start together": ({}, NIGHTLY),
     "B runs hourly": (keep(daily=7), HOURLY | keep(last=24)),
     "B has maxfiles, as in version 8": ({}, keep() | {"maxfiles": 1}),
+    "B's schedule is unknown": ({}, {"next-run": 0}),
     "both write to a directory": (
         {"dumpdir": "/mnt/usb", "protected": 1},
         {"dumpdir": "/mnt/usb/"},
@@ -86,36 +104,36 @@ CONFLICTS = {
 
 @pytest.mark.parametrize("state", CONFLICTS)
 def test_a_conflict_gets_a_warning_that_agrees_with_the_jobs_line(call, state):
-    data = call(*add_jobs(*CONFLICTS[state])).data
-    (warning,) = (line for line in data["attention"] if "set to delete" in line)
-    assert warning.startswith('WARNING: Backup job "B" is set to delete')
-    assert warning.endswith(f'{ADVICE} job "B", and lower no count.')
-    (line,) = (line for line in data["good_news"] if line.startswith('Backup job "A"'))
-    assert 'but job "B" prunes the same backups by its own retention' in line
+    answer = call(*add_jobs(*CONFLICTS[state]))
+    assert "B" in parse_advice(answer)
+    (line,) = (line for line in answer.data["good_news"] if line.startswith('Backup job "A"'))
+    assert 'but job "B" prunes the same backups by another retention' in line
 
 
 QUIET_STATES = {
-    "equal retentions": add_jobs(WEEKLY | keep(last=4), keep(last=4)),
-    "over half the history": add_jobs(keep(last=9), keep(last=5)),
-    "under three days less": add_jobs(keep(last=4), keep(last=2)),
-    "A leaves B nothing to delete": add_jobs(MONTHLY | keep(monthly=4), WEEKLY | keep(daily=7)),
+    "equal retentions": add_jobs(WEEKLY | keep(daily=4), keep(daily=4)),
+    "half the history": add_jobs(keep(last=6), keep(last=3)),
     "A's retention is unknown": add_jobs(keep()),
     "B's retention is unknown": add_jobs({}, keep()),
+    "neither job has a retention of its own": (
+        *add_jobs(WEEKLY | keep(), keep()),
+        set_storage_options(**{"prune-backups": "keep-last=4"}),
+    ),
     "the storage's retention cannot be read": (
         *add_jobs({}, keep()),
         set_response("/storage", status=500),
     ),
     "A's schedule is unknown": (*add_jobs(), set_response(SCHEDULE_PATH.format("21:00"), [])),
-    "B's schedule is unknown": (*add_jobs(), set_response(SCHEDULE_PATH.format("20:30"), [])),
     **{
-        f"B's schedule has {problem}": (
+        f"A's schedule has {problem}": (
             *add_jobs(),
-            set_response(SCHEDULE_PATH.format("20:30"), [{"timestamp": LAST_NIGHT}, row]),
+            set_response(SCHEDULE_PATH.format("21:00"), [{"timestamp": LAST_NIGHT}, row]),
         )
         for problem, row in (("a row without a time", {}), ("one time", {"timestamp": LAST_NIGHT}))
     },
-    "only the Backup Server prunes": (
-        *add_jobs(keep(), keep()),
+    "no schedule is known": add_jobs({"next-run": 0}, {"next-run": 0}),
+    "neither job prunes": (
+        *add_jobs(keep(all=1), keep()),
         set_storage_options(type="pbs", **{"prune-backups": "keep-all=1"}),
     ),
     "another storage or namespace": add_jobs({}, {"storage": "usb"}),
@@ -129,47 +147,97 @@ QUIET_STATES = {
     "B prunes nothing": add_jobs(keep(daily=30), keep(all=1)),
     "B removes nothing": add_jobs(keep(daily=30), {"remove": 0}),
     "an hourly job relies on a nightly one": (
-        *add_jobs(HOURLY | keep(), keep(last=2)),
+        *add_jobs(HOURLY | keep(), keep(daily=2)),
         set_storage_options(**{"prune-backups": "keep-all=1"}),
     ),
 }
 
 
 @pytest.mark.parametrize("state", QUIET_STATES)
-def test_jobs_without_a_conflict_get_no_warning(find_warnings, state):
+def test_jobs_without_a_conflict_get_no_warning_of_any_kind(find_warnings, state):
     assert not find_warnings(*QUIET_STATES[state])
 
 
-@pytest.mark.parametrize("options", [{"prune-backups": "keep-last=2"}, {"maxfiles": 2}], ids=str)
-def test_the_storages_counts_must_be_copied_into_a_job_without_its_own(find_warnings, options):
-    (warning,) = find_warnings(*add_jobs({}, keep()), set_storage_options(**options))
-    assert 'sets no retention, and the setting of storage "nas" keeps last 2.' in warning
+@pytest.mark.parametrize("options", [{"prune-backups": "keep-last=03"}, {"maxfiles": 3}], ids=str)
+def test_the_advice_includes_the_counts_that_a_job_has_from_its_storage(call, options):
+    answer = call(*add_jobs(WEEKLY | keep(weekly=8), keep()), set_storage_options(**options))
+    assert 'sets no retention, and the setting of storage "nas" keeps last 3.' in answer.text
+    assert parse_advice(answer) == {job: {"last": 3, "weekly": 8} for job in "AB"}
+
+
+@pytest.mark.parametrize("setting", ["keep-all=1", "keep-last=0"])
+def test_a_job_that_prunes_nothing_gets_no_counts_but_still_loses_backups(call, setting):
+    storage = set_storage_options(**{"prune-backups": setting})
+    answer = call(*add_jobs(WEEKLY | keep(), keep(last=7)), storage)
+    assert parse_advice(answer) == {"B": {"last": 7, "weekly": 7}}
+    (warning,) = list_warnings(answer)
+    assert 'the setting of storage "nas" prunes nothing.' in warning
     assert warning.endswith(
-        "if there is room, first copy the storage's counts into job \"B\", because a job's "
-        f'retention replaces its storage\'s. Then {ADVICE} job "B", and lower no count.'
+        'Even then, the older backups of job "A" are pruned by another job. Higher counts in all '
+        "jobs that prune keep more of them."
     )
 
 
-def test_a_job_whose_retention_counts_the_others_backups_is_in_the_advice(call):
-    text = call(*add_jobs(WEEKLY | keep(last=4), keep(last=7))).text
-    assert f'{ADVICE} jobs "B", "A", and lower no count.' in text
-    assert 'keeps last 4, but job "B" prunes the same backups' in text
+@pytest.mark.parametrize(
+    ("options", "setting", "may_fail", "loses_backups"),
+    [
+        (keep(last=3), "keep-all=1", True, True),
+        (keep(), "keep-last=3", True, True),
+        (keep(), "keep-all=1", False, True),
+        (keep(all=1), "keep-last=3", False, True),
+        (keep(last=3) | {"protected": 1}, "keep-all=1", False, False),
+    ],
+    ids=str,
+)
+def test_a_job_with_counts_that_removes_nothing_must_keep_all_backups(
+    call, options, setting, may_fail, loses_backups
+):
+    storage = set_storage_options(**{"prune-backups": setting})
+    answer = call(*add_jobs(), add_job("C", **options, remove=0), storage)
+    assert parse_advice(answer).keys() == {"A", "B"}
+    assert ('Also tick "Keep all backups" in job "C"' in answer.text) is may_fail
+    assert ('the older backups of job "C" are pruned' in answer.text) is loses_backups
 
 
-def test_a_job_that_prunes_nothing_is_never_advised_a_retention(find_warnings):
-    storage = set_storage_options(**{"prune-backups": "keep-all=1"})
-    (warning,) = find_warnings(*add_jobs(WEEKLY | keep(), keep(last=7)), storage)
-    assert 'the setting of storage "nas" prunes nothing.' in warning
-    assert warning.endswith(f'if there is room, {ADVICE} job "B", and lower no count.')
+@pytest.mark.parametrize(
+    ("storages", "setting"),
+    [([{"storage": "nas"}], "sets no retention."), ([], "sets no retention (its storage may).")],
+    ids=["visible", "hidden"],
+)
+def test_a_job_whose_retention_is_unknown_is_described_but_gets_no_counts(call, storages, setting):
+    answer = call(*add_jobs(), add_job("C"), set_response("/storage", storages))
+    assert f'Job "C", with schedule "21:00", {setting}' in answer.text
+    assert parse_advice(answer).keys() == {"A", "B"}
 
 
-def test_each_target_gets_one_warning_of_limited_length(find_warnings):
-    jobs = [add_job(f"A{n}", **keep(daily=30)) for n in range(5)]
-    jobs += add_job("B", **keep(last=2)), *add_jobs({"storage": "usb"}, {"storage": "usb"})
-    nas, usb = find_warnings(*jobs)
-    assert nas.count("alone would keep") == 3
-    assert "Not listed: 2 more such pairs of jobs." in nas
-    assert usb.count('from storage "usb"') == 1
+def test_each_target_gets_its_own_warning(find_warnings):
+    on_usb = [add_job(f"U{n}", **keep(daily=n), storage="usb") for n in (2, 30)]
+    nas, usb = find_warnings(*add_jobs(), *on_usb)
+    assert 'from storage "nas"' in nas
+    assert 'from storage "usb"' in usb
+
+
+def test_six_jobs_are_described_but_the_advice_names_all_however_long_it_gets(call):
+    names = [f"{n:02} {'of the weekly office backups ' * 2}".strip()[:60] for n in range(60)]
+    jobs = [add_job(f"id{n}", **keep(daily=2), comment=name) for n, name in enumerate(names)]
+    answer = call(*jobs, add_job("A", **keep(daily=30)))
+    assert parse_advice(answer) == {name: {"daily": 30} for name in names}
+    (warning,) = list_warnings(answer)
+    assert warning in answer.text
+    assert warning.count(", with schedule ") == 6
+    assert "Not described: 55 more jobs." in warning
+
+
+def test_jobs_with_the_same_comment_are_told_apart_by_their_ids(find_warnings):
+    namesake = add_job("C", **keep(all=1), comment="night", vmid="101")
+    (warning,) = find_warnings(*add_jobs(keep(last=7), {"comment": "night"}), namesake)
+    assert 'set the retention of job "night" (ID "B") to Keep Last 7' in warning
+
+
+def test_the_clause_of_a_job_compares_only_counts(call):
+    answer = call(*add_jobs(WEEKLY | keep(last=4), keep(last=7)))
+    assert 'keeps last 4, but the backups of job "B" count towards that too.' in answer.text
+    assert 'keeps last 7, but job "A" prunes the same backups by another retention.' in answer.text
 
 
 @pytest.mark.parametrize(
@@ -187,6 +255,6 @@ def test_the_storage_is_read_only_for_a_compared_job_without_a_retention(
 
 def test_a_job_on_the_default_storage_is_not_known_to_conflict_with_one_on_local(call):
     jobs = add_jobs(WEEKLY | keep(last=4) | {"storage": "local"}, keep(last=7) | {"storage": ""})
-    text = call(*jobs).text
-    assert 'keeps last 4, but the backups of job "B" may count towards that too.' in text
-    assert "set to delete" not in text
+    answer = call(*jobs)
+    assert 'keeps last 4, but the backups of job "B" may count towards that too.' in answer.text
+    assert not list_warnings(answer)
