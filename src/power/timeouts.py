@@ -36,7 +36,8 @@ def fetch_timeout(reader: ClusterReader, request: PowerRequest) -> int | None:
     if not config:
         return WINDOWS_TIMEOUT if machine.type == "qemu" else GUEST_TIMEOUT
     is_windows_stop = request.action == "shutdown" and config.is_windows
-    return max(WINDOWS_TIMEOUT if is_windows_stop else GUEST_TIMEOUT, config.shutdown_timeout)
+    timeout = WINDOWS_TIMEOUT if is_windows_stop else GUEST_TIMEOUT
+    return max(timeout, config.shutdown_timeout or 0)
 
 
 def _needs_longer_timeout(request: PowerRequest) -> bool:

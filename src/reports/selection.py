@@ -71,6 +71,7 @@ class MachineFields(TypedDict, total=False):
     unused_disks: tuple[str, ...]
     ip_settings: str | None
     cpu_type: str | None
+    configured_disk_sizes: dict[str, int] | None
 
 
 @dataclass(kw_only=True)

@@ -159,6 +159,7 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Configured IP": ", ".join(machine.configured_addresses),
         "Network": ", ".join(machine.networks),
         "Disks on": machine.disks_on or "",
+        "Configured disk size": "" if machine.volumes else _format_disk_sizes(machine),
         "Volumes": ", ".join(machine.volumes),
         "Unused disks": ", ".join(machine.unused_disks),
         "Disks passed through": ", ".join(disks),
@@ -169,6 +170,12 @@ def _format_details(machine: Machine) -> dict[str, str]:
         "Replication": machine.replication or "",
         "Notes": _format_notes(machine),
     }
+
+
+def _format_disk_sizes(machine: Machine) -> str:
+    """Example: 532.0 GiB on local-lvm and 300.0 GiB on nas."""
+    sizes = machine.configured_disk_sizes or {}
+    return " and ".join(f"{format_bytes(size)} on {storage}" for storage, size in sizes.items())
 
 
 def _format_notes(machine: Machine) -> str:

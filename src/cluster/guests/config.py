@@ -1,6 +1,7 @@
 """Fetch and parse the configurations of guests."""
 
 import shlex
+from collections import Counter
 from collections.abc import Collection, Iterable
 from functools import lru_cache
 from typing import NamedTuple
@@ -55,7 +56,7 @@ class GuestConfig(NamedTuple):
     is_unprivileged: bool  # only a container can be
     startup_order: int | None
     startup_delay: int | None  # seconds until the node starts the next machine
-    shutdown_timeout: int  # `down=`, in seconds; 0 if not set
+    shutdown_timeout: int | None  # `down=`, in seconds
 
     @property
     def is_windows(self) -> bool:
@@ -101,6 +102,16 @@ class GuestConfig(NamedTuple):
     def storages(self) -> list[str]:
         """The storages of the machine's disks, without duplicates."""
         return list(dict.fromkeys(disk.storage for disk in self.disks))
+
+    @property
+    def disk_sizes(self) -> dict[str, int] | None:
+        """The disks' sizes in bytes by storage, largest first, or None if one may be missing."""
+        if not (self.is_complete and all(disk.size for disk in self.disks)):
+            return None
+        sizes: Counter[str] = Counter()
+        for disk in {disk.name: disk for disk in self.disks}.values():
+            sizes[disk.storage] += disk.size or 0
+        return dict(sizes.most_common())
 
 
 def fetch_configs(reader: ClusterReader, machines: Iterable[Machine]) -> dict[int, GuestConfig]:
@@ -197,7 +208,7 @@ def parse_config(config: Row) -> GuestConfig:
         is_unprivileged=_is_unprivileged(config),
         startup_order=parse_int(startup.get("order", startup.get(""))),  # the key is optional
         startup_delay=parse_int(startup.get("up")),
-        shutdown_timeout=parse_int(startup.get("down")) or 0,
+        shutdown_timeout=parse_int(startup.get("down")),
     )
 
 

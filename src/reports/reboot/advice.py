@@ -34,6 +34,7 @@ from .ceph import explain_ceph_safety
 from .migration import explain_migration
 from .quorum import explain_quorum
 from .situation import Reboot, fetch_reboot, fetch_shutdown_policy
+from .slow_shutdowns import explain_slow_shutdowns
 from .start_order import explain_start_order
 
 # The most harmful outcomes come first. Those in `start_order` go between these two tables.
@@ -201,6 +202,7 @@ def _explain_outcomes(
     }
     templates = OUTCOME_TEMPLATES_WITHOUT_QUORUM if reboot.lacks_quorum else OUTCOME_TEMPLATES
     return [
+        *explain_slow_shutdowns(selection.history, reboot, migrating),
         *_describe_predictions(node, predictions, FAILURE_TEMPLATES),
         *explain_start_order(reboot, interrupted, predictions),
         *_describe_predictions(node, predictions, templates),

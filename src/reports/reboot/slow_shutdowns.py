@@ -1,0 +1,89 @@
+"""Name the guests that have needed longer to shut down than their node's reboot would give them.
+
+The node kills a guest after its `down=` or three minutes (`stopall` in PVE/API2/Nodes.pm). HA kills
+a VM after a minute, but no container. A guest without such a task on record is not named, and
+neither is one whose last shutdown was short because it was killed after a shorter timeout.
+"""
+
+from typing import NamedTuple
+
+from ...cluster.guests.config import GuestConfig
+from ...cluster.history.lifetimes import SHUTDOWN_TYPES, list_own_tasks
+from ...cluster.tasks.task import Task, had_no_effect
+from ...cluster.tasks.task_lists import TaskHistory
+from ...diagnostics.explanations.kills import HA_SHUTDOWN_TIMEOUT, NODE_SHUTDOWN_TIMEOUT
+from ...models import Machine
+from ...text.formatting import MAX_NAMES, format_duration, inflect
+from ...text.names import format_names_or_ids
+from ...text.times import TimeFormatter
+from .situation import Reboot
+
+TYPES_WITH_SHUTDOWN = (*SHUTDOWN_TYPES, "qmreboot", "vzreboot")
+
+
+class SlowShutdown(NamedTuple):
+    machine: Machine
+    limit: int  # seconds that the node's reboot would give it
+    task: Task
+
+
+def explain_slow_shutdowns(
+    history: TaskHistory, reboot: Reboot, migrating: list[Machine]
+) -> list[str]:
+    slow = [
+        SlowShutdown(machine, limit, task)
+        for machine in reboot.running
+        if not (machine.is_halted or machine.lock == "migrate" or machine in migrating)
+        if (limit := _get_limit(machine, reboot.configs.get(machine.vm_id))) is not None
+        if (task := _find_slow_task(history, machine, limit))
+    ]
+    if not slow:
+        return []
+    times = reboot.reader.fetch_time_formatter()
+    clauses = [_describe_shutdown(shutdown, times) for shutdown in slow[:MAX_NAMES]]
+    if others := [shutdown.machine for shutdown in slow[MAX_NAMES:]]:
+        clauses.append(f"a task of {format_names_or_ids(others)} reached the limit too")
+    subject = inflect(slow, "a machine", f"{len(slow)} machines")
+    pronoun = inflect(slow, "it", "them")
+    text = (
+        f"Rebooting {reboot.node} may force off {subject}, which can lose data: "
+        f"{'; '.join(clauses)}. Ask the user how to shut {pronoun} down cleanly."
+    )
+    return [text]
+
+
+def _get_limit(machine: Machine, config: GuestConfig | None) -> int | None:
+    """Return the seconds after which a guest is killed, or None if that is never, or unknown."""
+    if not config:
+        return None
+    if machine.managed:
+        return HA_SHUTDOWN_TIMEOUT if machine.type == "qemu" else None
+    return NODE_SHUTDOWN_TIMEOUT if config.shutdown_timeout is None else config.shutdown_timeout
+
+
+def _find_slow_task(history: TaskHistory, machine: Machine, limit: int) -> Task | None:
+    """Return the last task that reached the limit, unless a later one has succeeded within it."""
+    for task in reversed(list_own_tasks(history, machine)):
+        is_shutdown = task.type in TYPES_WITH_SHUTDOWN and task.guest_type == machine.type
+        if not is_shutdown or task.is_running or had_no_effect(task.status):
+            continue
+        if _compute_duration(task) < limit:
+            if task.succeeded:
+                return None
+        elif task.type != "vzreboot":  # it includes a start
+            return task
+    return None
+
+
+def _compute_duration(task: Task) -> int:
+    earliest_end, _ = task.end_bounds
+    return earliest_end - task.start_time
+
+
+def _describe_shutdown(shutdown: SlowShutdown, times: TimeFormatter) -> str:
+    machine, limit, task = shutdown
+    return (
+        f"{machine.short} would get {format_duration(limit)} to shut down, but its {task.label} "
+        f"task {times.format_moment(task.start_time)} {'failed after' if task.failed else 'took'} "
+        f"{format_duration(_compute_duration(task))}"
+    )
