@@ -1,15 +1,18 @@
 """Support for the `since` and `until` arguments of list_infrastructure and list_machines."""
 
+import math
 from collections.abc import Collection
 from typing import Any
 
 from ..cluster.ceph.ceph import fetch_ceph_nodes
 from ..cluster.ceph.storages import fetch_ceph_storages
 from ..cluster.history.clones import probe_created_after
+from ..cluster.nodes.apt_history import APT_GAP_LABEL
 from ..cluster.tasks.task_lists import TaskHistory
+from ..diagnostics.explanations.packages import explain_apt_runs_of_period
+from ..diagnostics.rules.base import record_errors_as_unchecked
 from ..diagnostics.timeline.build import Timeline, fetch_timeline
 from ..diagnostics.timeline.scope import split_lifetimes
-from ..diagnostics.usage.records import VERSION
 from ..diagnostics.usage.samples import is_too_coarse
 from ..models import Machine, Period
 from ..text.formatting import MAX_NAMES, format_duration
@@ -18,6 +21,7 @@ from ..text.times import MINUTE, TimeFormatter
 from ..transport.api import Api
 from ..transport.deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
 from ..transport.endpoint import Endpoint
+from ..transport.endpoints import VERSION
 from ..transport.failover import open_reader, select_nodes
 from ..transport.reader import ClusterReader
 from .sections import Section
@@ -28,7 +32,7 @@ PERIOD_ACTIVITY = "Activity in this period"
 HIDDEN_TASKS_NOTE = (
     "Consoles, shells and Proxmox's successful daily update of the package lists are not shown."
 )
-NO_KNOWN_EVENTS_NOTE = "What happened in this period is unknown, because tasks may be missing."
+NO_TASK_NOTE = "Package upgrades and most configuration changes leave no task."
 
 
 def open_list_reader(
@@ -65,8 +69,14 @@ def fetch_period_timeline(
     vm_ids: Collection[int] | None = None,
     node: str | None = None,
 ) -> Timeline:
-    """Return the timeline of a period. If the period has no events, a note says so."""
-    _record_missing_history(history.reader)
+    """Return the timeline of a period, whose notes begin with APT's runs.
+
+    If the period has no events, a note says so.
+    """
+    reader = history.reader
+    nodes = [node] if node else _list_nodes_since(history, machines, vm_ids, period.start)
+    apt_worker = reader.api.submit(_explain_apt_runs, reader, nodes, period)
+    _record_missing_history(reader)
     timeline = fetch_timeline(
         history,
         machines,
@@ -76,8 +86,9 @@ def fetch_period_timeline(
         limit=MAX_PERIOD_EVENTS,
         is_period=True,
     )
+    apt_runs = apt_worker.result()
     if timeline.events:
-        return timeline
+        return timeline._replace(notes=apt_runs + timeline.notes)
     caveat = ", apart from any successful backups" if timeline.may_omit_backups else ""
     notes = []
     if vm_ids and len(vm_ids) <= MAX_NAMES:
@@ -87,12 +98,37 @@ def fetch_period_timeline(
             if (note := _explain_reused_id(history, machines, vm_id, period, caveat))
         ]
     if not vm_ids or len(notes) < len(vm_ids):
-        no_events = (
-            f"No events are on record for this period{caveat}. {HIDDEN_TASKS_NOTE} Most "
-            "configuration changes leave no task."
-        )
-        notes.insert(0, no_events if timeline.is_complete else NO_KNOWN_EVENTS_NOTE)
-    return timeline._replace(notes=notes + timeline.notes)
+        notes.insert(0, _describe_empty_period(timeline.is_complete, bool(apt_runs), caveat))
+    return timeline._replace(notes=apt_runs + notes + timeline.notes)
+
+
+def _list_nodes_since(
+    history: TaskHistory, machines: list[Machine], vm_ids: Collection[int] | None, start: float
+) -> Collection[str]:
+    """Return the nodes of some machines and of their tasks since a time, or else all nodes."""
+    if vm_ids is None:
+        return history.reader.nodes
+    node_by_id = {machine.vm_id: machine.node for machine in machines}
+    nodes = {node_by_id[vm_id] for vm_id in vm_ids if vm_id in node_by_id}
+    for vm_id in vm_ids:
+        _, lifetimes = split_lifetimes(history, vm_id, exists=vm_id in node_by_id)
+        tasks = [*lifetime.tasks for lifetime in lifetimes]
+        nodes.update(task.node for task in tasks if task.overlaps(start, math.inf))
+    return sorted(nodes & history.reader.nodes.keys())
+
+
+def _explain_apt_runs(reader: ClusterReader, nodes: Collection[str], period: Span) -> list[str]:
+    with record_errors_as_unchecked(reader, APT_GAP_LABEL):
+        return explain_apt_runs_of_period(reader, nodes, period)
+    return []
+
+
+def _describe_empty_period(is_complete: bool, has_apt_runs: bool, caveat: str) -> str:
+    if not is_complete:
+        subject = "What else" if has_apt_runs else "What"
+        return f"{subject} happened in this period is unknown, because tasks may be missing."
+    subject = "No other events" if has_apt_runs else "No events"
+    return f"{subject} are on record for this period{caveat}. {HIDDEN_TASKS_NOTE} {NO_TASK_NOTE}"
 
 
 def _explain_reused_id(

@@ -126,7 +126,8 @@ class _Entry:
         if not self.endpoint.shows_problem(response.result()):
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the request was slow.
-        return Ttl.SLOW_PROBLEM if self.duration > self.endpoint.slow_after else 0
+        is_slow = self.duration > self.endpoint.slow_after(response.result())
+        return Ttl.SLOW_PROBLEM if is_slow else 0
 
 
 class ResponseCache:

@@ -46,7 +46,8 @@ class Endpoint[T]:
         shows_lasting_problem: The same for a problem that need not be checked at every call. Such
             a response is reused. Both kinds stand in for a later one that is lost or withheld.
         may_stand_in: False if the problems can wait, so that an old response never stands in.
-        slow_after: A response that shows a problem is reused for a while if it took more seconds.
+        slow_after: For a response that shows a problem, returns a number of seconds. The response
+            is reused for a while if it took longer.
         follow_up: Called with the Api, the node and each new response, before it is parsed. It can
             start requests that may be sent only together with this one.
     """
@@ -64,7 +65,7 @@ class Endpoint[T]:
     shows_problem: Callable[[Any], bool] = lambda response: False
     shows_lasting_problem: Callable[[Any], bool] = lambda response: False
     may_stand_in: bool = True
-    slow_after: float = math.inf
+    slow_after: Callable[[Any], float] = lambda response: math.inf
     follow_up: Callable[[Any, str, Any], None] | None = None
 
     def for_node(self, node: str) -> Endpoint[T]:

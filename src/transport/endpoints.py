@@ -6,7 +6,7 @@ sends; they are not validated. Proxmox omits most fields that it has no value fo
 
 from typing import TypedDict
 
-from .endpoint import PROBE_TIMEOUT, Endpoint
+from .endpoint import DETAIL_TIMEOUT, NO_GAP, PROBE_TIMEOUT, Endpoint
 from .values import Flag, Number
 
 type Permissions = dict[str, dict[str, int]]  # by path and privilege: 1 if it propagates, else 0
@@ -70,6 +70,12 @@ class NodeStatus(TypedDict, total=False):
     kversion: str  # Linux 6.17.4-2-pve #1 SMP ...
 
 
+class Version(TypedDict, total=False):
+    """The response of /version, which is about the node that we connect to."""
+
+    version: str  # Example: 9.1.2
+
+
 class ClusterStatusRow(TypedDict, total=False):
     """A row of /cluster/status. A standalone host has no row of type "cluster"."""
 
@@ -98,6 +104,7 @@ HaStatusRow = TypedDict(
 )
 
 
+VERSION: Endpoint[Version] = Endpoint("version", NO_GAP, DETAIL_TIMEOUT)
 NODES: Endpoint[list[ResourceRow]] = Endpoint("nodes")
 # Each node broadcasts its rows every 10 s. They stay for five minutes after the node stops.
 RESOURCES: Endpoint[list[ResourceRow]] = Endpoint(

@@ -55,5 +55,10 @@ def parse_list(text: str) -> list[str]:
     return re.findall(r"[^\s,;]+", text)
 
 
+def parse_version(value: object) -> tuple[int, ...]:
+    """Return the numbers in a version, for comparisons. Example: (6, 17, 4, 2)."""
+    return tuple(map(int, re.findall(r"\d+", str(value))))
+
+
 def parse_bool(value: object) -> bool:
     return value in (1, "1")

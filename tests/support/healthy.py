@@ -38,6 +38,7 @@ RESPONSES: dict[str, Any] = {
     "/cluster/options": {},
     "/cluster/replication": [],
     "/cluster/san/status": {"luns": [], "nodes": {}},
+    "/nodes/*/apt/history": [],
     "/nodes/*/apt/versions": [],
     "/nodes/*/ceph/crush": DEFAULT_CRUSH_RULE,
     "/nodes/*/certificates/info": [],

@@ -73,7 +73,7 @@ RECENT_DISK_LIST: Endpoint[list[DiskRow]] = Endpoint(
     shows_lasting_problem=lambda rows: any(
         needs_attention(parse_disk("", row)) for row in parse_rows(rows)
     ),
-    slow_after=DETAIL_TIMEOUT,
+    slow_after=lambda disks: DETAIL_TIMEOUT,
     follow_up=start_smart_queries,
 )
 CACHED_DISK_LIST = replace(RECENT_DISK_LIST, timeout=DETAIL_TIMEOUT, max_age=None)

@@ -6,14 +6,15 @@ The worker thread that receives a machine's data also summarises it. Responses a
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from operator import add
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple
 
 from ...cluster.history.stretches import REACH_BY_TIMEFRAME
 from ...models import ProxmoxError
 from ...text.period import Span
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.connection import parse_node_from_path
-from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.endpoint import NO_GAP, Endpoint
+from ...transport.endpoints import VERSION
 from ...transport.reader import ClusterReader
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .gaps import find_longest_gap
@@ -26,15 +27,6 @@ from .silence import detect_silence
 MAXIMA = "&cf=MAX"  # a row longer than a minute is an average, unless its maximum is requested
 
 
-class Version(TypedDict, total=False):
-    """The response of /version."""
-
-    version: str  # Example: 9.1.2
-
-
-# The node that we connect to serves all RRD data of nodes and guests, so only its version
-# matters.
-VERSION: Endpoint[Version] = Endpoint("version", NO_GAP, DETAIL_TIMEOUT)
 # How far back each timeframe reaches, finest first. See create_rrd_data in pve-cluster's RRD.pm.
 TIMEFRAME_SECONDS_BEFORE_PVE_9 = {
     "hour": 70 * MINUTE,
@@ -148,6 +140,7 @@ def _fetch_and_parse_rrd[T](
     options: str = "",
 ) -> dict[str, T]:
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
+    # The node that we connect to serves all RRD data of nodes and guests, so its version decides.
     version = str(reader.fetch_dict(VERSION).get("version"))
     query = f"timeframe={choose_timeframe(version, period, reader.now)}{options}"
     endpoints = {

@@ -1,24 +1,30 @@
-"""Report pending Proxmox updates, kernels that need a reboot, and nodes that get no updates."""
+"""Report unfinished, recent and pending updates, new kernels, and nodes that get no updates."""
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import takewhile
-from typing import TypedDict
 
+from ....cluster.nodes.apt_history import APT_GAP_LABEL
+from ....cluster.nodes.packages import (
+    PACKAGES,
+    PackageRow,
+    has_update,
+    lacks_repository,
+    list_incomplete_packages,
+)
 from ....cluster.tasks.failure_reasons import fetch_failure_reason
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Node
 from ....text.formatting import group_by, inflect, join_truncated
 from ....text.sanitize import quote, sanitize
-from ....transport.cache import Ttl
-from ....transport.endpoint import Endpoint
 from ....transport.endpoints import NODE_STATUS
 from ....transport.reader import ClusterReader
-from ....transport.values import parse_rows
-from ..base import Finding, Rule, RuleContext, Severity, Topic
+from ....transport.values import parse_version
+from ...explanations.packages import describe_incomplete_packages, explain_recent_apt_runs
+from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
 
 # The list of all pending updates needs Sys.Modify.
 SCOPE_NOTE = "Only Proxmox's own packages were checked, not the rest of Debian."
@@ -28,35 +34,13 @@ SUBSCRIPTION_HINT = (
     "One possible cause is an enterprise repository, for Proxmox VE or Ceph, without a "
     "subscription. Click Refresh under Updates to see the actual error."
 )
-# Only the repositories of Proxmox VE have these, and not those of Ceph or the Backup Server.
-PVE_PACKAGES = ("pve-manager", "proxmox-ve")
 KERNEL_PACKAGE_PATTERN = re.compile(r"(?:proxmox|pve)-kernel-(\d.*-pve)(?:-signed)?")
 RUNNING_KERNEL_PATTERN = re.compile(r"Linux (\S+-pve)")  # Linux 6.17.4-2-pve #1 SMP ...
 # By major version, from the FAQ in the Proxmox VE Administration Guide, which gives only the month.
 END_OF_LIFE = {"7": datetime(2024, 7, 31, tzinfo=UTC), "8": datetime(2026, 8, 31, tzinfo=UTC)}
 
 
-class PackageRow(TypedDict, total=False):
-    Package: str
-    CurrentState: str
-    OldVersion: str  # the installed version
-    Version: str  # the newest available version
-    Origin: str  # of that version: "Proxmox", or "unknown" if no package list has it
-    ManagerVersion: str  # only for pve-manager: 9.1.2/9d436f37a0ac4172
-
-
-type PackagesByName = dict[str, PackageRow]  # by name
-
-# To respond, a node opens its package cache, which takes one to several seconds.
-PACKAGES: Endpoint[list[PackageRow]] = Endpoint(
-    "nodes/{node}/apt/versions",
-    "updates",
-    timeout=8.0,
-    cache_ttl=Ttl.PACKAGES,
-    shows_problem=lambda rows: _shows_problem(parse_rows(rows)),
-    may_stand_in=False,
-    slow_after=2.0,
-)
+type PackagesByName = dict[str, PackageRow]
 
 
 def check_updates(context: RuleContext) -> Iterator[Finding]:
@@ -67,6 +51,13 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
         for node in nodes
         if (packages := _fetch_installed_packages(reader, node)) is not None
     }
+    incomplete = {
+        node.node: names
+        for node in nodes
+        if (names := list_incomplete_packages(reader.fetch_list(PACKAGES, node.node)))
+    }
+    for name, names in incomplete.items():
+        yield Finding(Severity.WARNING, describe_incomplete_packages(name, names))
     yield from _check_end_of_life(nodes, reader.now)
     pending = list(_check_pending_updates(packages_by_node))
     yield from pending
@@ -75,7 +66,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     refreshes = {task.node: task for task in history.list_tasks(None) if task.type == "aptupdate"}
     yield from _check_apt_update_failures(history, refreshes)
     without_repository = [
-        node for node, packages in packages_by_node.items() if _lacks_repository(packages.values())
+        node for node, packages in packages_by_node.items() if lacks_repository(packages.values())
     ]
     # A failed refresh leaves a fresh install without package lists, and has its own notice.
     failed = {node for node, task in refreshes.items() if task.failed}
@@ -84,7 +75,7 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
         node
         for node in packages_by_node
         if node in history.indexes and _confirm_package_list(reader, node, refreshes.get(node))
-        if node not in without_repository
+        if node not in without_repository and node not in incomplete
     ]
     if current and not pending:
         # The lists may be old: apt-get update only warns if it cannot resolve a host name.
@@ -93,27 +84,6 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
             "(Proxmox's packages only)."
         )
         yield Finding(Severity.OK, text)
-
-
-def _shows_problem(packages: list[PackageRow]) -> bool:
-    return _lacks_repository(packages) or any(map(_has_update, packages))
-
-
-def _has_update(package: PackageRow) -> bool:
-    is_installed = package.get("CurrentState") == "Installed"
-    return is_installed and package.get("Version") != package.get("OldVersion")
-
-
-def _lacks_repository(packages: Iterable[PackageRow]) -> bool:
-    """Whether a node's package lists offer none of PVE_PACKAGES.
-
-    pve-manager alone can be newer than the lists, as after a change to the enterprise repository.
-    """
-    rows = [row for row in packages if row.get("Package") in PVE_PACKAGES]
-    return bool(rows) and all(
-        row.get("Origin") == "unknown" and row.get("Version") == row.get("OldVersion")
-        for row in rows
-    )
 
 
 def _check_missing_repositories(nodes: list[str]) -> Iterator[Finding]:
@@ -150,7 +120,8 @@ def _fetch_installed_packages(reader: ClusterReader, node: Node) -> PackagesByNa
         for row in rows
         if row.get("CurrentState") == "Installed"
     }
-    manager_version = str(packages.get("pve-manager", {}).get("ManagerVersion")).partition("/")[0]
+    manager = next((row for row in rows if row.get("Package") == "pve-manager"), PackageRow())
+    manager_version = str(manager.get("ManagerVersion")).partition("/")[0]
     if not packages or not node.version or manager_version == node.version:
         return packages
     # The node has been upgraded since its package list was cached.
@@ -174,7 +145,7 @@ def _check_pending_updates(packages_by_node: dict[str, PackagesByName]) -> Itera
         (node, name)
         for node, packages in packages_by_node.items()
         for name, package in packages.items()
-        if _has_update(package)
+        if has_update(package)
     ]
     if pending:
         nodes = sorted({node for node, _ in pending})
@@ -198,11 +169,11 @@ def _check_running_kernels(
         installed = [
             match[1] for name in packages if (match := KERNEL_PACKAGE_PATTERN.fullmatch(name))
         ]
-        newest = max(installed, key=_parse_version, default="")
+        newest = max(installed, key=parse_version, default="")
         match = RUNNING_KERNEL_PATTERN.match(
             str(reader.fetch_dict(NODE_STATUS, node).get("kversion"))
         )
-        if match and _parse_version(newest) > _parse_version(match[1]):
+        if match and parse_version(newest) > parse_version(match[1]):
             nodes_by_kernels[match[1], newest].append(node)
     outdated = [*nodes for nodes in nodes_by_kernels.values()]
     advice = inflect(
@@ -218,10 +189,6 @@ def _check_running_kernels(
             f"{advice}"
         )
         yield Finding(Severity.NOTICE, text)
-
-
-def _parse_version(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def _check_apt_update_failures(
@@ -257,4 +224,12 @@ def _explain_start_of_failures(history: TaskHistory, node: str) -> str:
     return f"since {since} or earlier" if may_be_older else f"since {since}"
 
 
-RULES = (Rule("updates", Topic.CLUSTER, check_updates, (PACKAGES, NODE_STATUS)),)
+def check_apt_runs(context: RuleContext) -> Iterator[Finding]:
+    for text in explain_recent_apt_runs(context.reader, context.node_names):
+        yield Finding(Severity.INFO, text)
+
+
+RULES = (
+    Rule("updates", Topic.CLUSTER, check_updates, (PACKAGES, NODE_STATUS)),
+    Rule(APT_GAP_LABEL, Topic.CLUSTER, check_apt_runs, (NODE_STATUS,), Trait.READS_PAST_USAGE),
+)

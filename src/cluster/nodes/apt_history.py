@@ -1,0 +1,176 @@
+"""APT's runs on each node, from nodes/{node}/apt/history. An upgrade leaves no task.
+
+A run's command line and comment can hold a password, so they are never parsed. apt/update is not
+requested: it can write a file on the node, and cannot tell security updates.
+
+Known limits:
+
+- Proxmox omits damaged entries and unreadable older logs without an error.
+- APT logs local times, so they shift with a change of the node's time zone.
+- An older node is a gap only if the call knows of a newer one. A list of machines may have read
+  only the versions of its own nodes, and of the node that we connect to.
+"""
+
+import re
+from collections.abc import Collection
+from enum import Enum, auto
+from functools import partial
+from typing import NamedTuple
+
+from ...models import ProxmoxError
+from ...text.period import Span
+from ...text.sanitize import sanitize
+from ...text.times import DAY
+from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.endpoints import VERSION
+from ...transport.errors import is_timeout
+from ...transport.gaps import NO_RESPONSE
+from ...transport.reader import GRACE_TIMEOUT, OPTIONAL_NODE_STATUS, ClusterReader
+from ...transport.values import Row, parse_bool, parse_int, parse_rows, parse_version
+
+APT_GAP_LABEL = "package upgrades"
+FIRST_VERSION = (9, 2, 31)  # of pve-manager, on the node and on the node that we connect to
+TOO_OLD = f"APT's history needs pve-manager {'.'.join(map(str, FIRST_VERSION))} or later"
+MAX_RUN_DURATION = DAY  # Proxmox selects the runs by their start
+MAIN_PACKAGE = re.compile(
+    r"proxmox-kernel-\d+\.\d+|pve-manager|pve-qemu-kvm|qemu-server|pve-container|lxc-pve"
+    r"|pve-edk2-firmware|libpve-storage-perl|zfsutils-linux|ceph|corosync"
+)
+MAX_OTHER_CHANGES = 3  # that are named for a run without main packages
+MAX_NAME_CHARS = 60
+
+
+class AptResult(Enum):
+    SUCCEEDED = auto()
+    FAILED = auto()
+    INTERRUPTED = auto()
+    RUNNING = auto()
+    RUNNING_OR_INTERRUPTED = auto()  # before libpve-rs-perl 0.16.7, or if the node cannot tell
+
+
+class PackageChange(NamedTuple):
+    package: str
+    action: str  # install, reinstall, upgrade, downgrade, remove, purge or disappear
+    old_version: str  # "" if the package is new
+    new_version: str  # "" if it is removed
+
+
+class AptRun(NamedTuple):
+    """One of APT's transactions. Its packages are its plan, which only a success has carried out.
+
+    Attributes:
+        end_time: 0 if it has not ended, or was interrupted.
+        changes: Those of its main packages, or else its first few.
+        is_last: The node has no later run. A repair with dpkg leaves none.
+    """
+
+    node: str
+    start_time: int
+    end_time: int
+    result: AptResult
+    package_count: int
+    changes: tuple[PackageChange, ...]
+    is_last: bool
+
+    @property
+    def succeeded(self) -> bool:
+        return self.result is AptResult.SUCCEEDED
+
+    @property
+    def installs_main_package(self) -> bool:
+        return any(c.new_version and MAIN_PACKAGE.fullmatch(c.package) for c in self.changes)
+
+    @property
+    def is_unresolved(self) -> bool:
+        return self.is_last and not self.succeeded
+
+    def overlaps(self, span: Span) -> bool:
+        has_lasted = max(self.start_time, self.end_time) >= span.start
+        return self.start_time <= span.end and (has_lasted or self.result is AptResult.RUNNING)
+
+
+def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) -> list[AptRun]:
+    """Return the runs within a span, oldest first, except successes that changed nothing."""
+    reader.prefetch(OPTIONAL_NODE_STATUS, nodes=nodes)
+    fetch = partial(_fetch_node_runs, reader, max(0, int(span.start) - MAX_RUN_DURATION))
+    workers = {node: reader.api.submit(fetch, node) for node in nodes}
+    results = {node: worker.result() for node, worker in workers.items()}
+    runs = []
+    reasons = {}
+    for node, result in results.items():
+        if isinstance(result, list):
+            runs += [r for r in result if r.overlaps(span) and (r.package_count or not r.succeeded)]
+        else:
+            reasons[node] = result
+    if reasons and _probe_any_node_has_history(reader):
+        for node, reason in reasons.items():
+            # As an error, a timeout would replace the node's gap for its other late requests.
+            reader.gaps.add(APT_GAP_LABEL, NO_RESPONSE if is_timeout(reason) else reason, node)
+    return sorted(runs, key=lambda run: (run.start_time, run.node))
+
+
+def _fetch_node_runs(
+    reader: ClusterReader, since: int, node: str
+) -> list[AptRun] | ProxmoxError | str:
+    """Return a node's runs, or the reason why they cannot be read."""
+    if error := reader.fetch_error(OPTIONAL_NODE_STATUS, node):
+        return error
+    serving_node = reader.fetch_serving_node()
+    if serving_node and () < _fetch_version(reader, serving_node) < FIRST_VERSION:
+        return f"{TOO_OLD} on {serving_node}, the node that this server connects to"
+    if _fetch_version(reader, node) < FIRST_VERSION:
+        return TOO_OLD
+    path = f"nodes/{node}/apt/history?since={since}"
+    # With a reader of its own, a timeout casts no doubt on the node's other responses.
+    own_reader = reader.with_timeout(GRACE_TIMEOUT if reader.is_out_of_time else DETAIL_TIMEOUT)
+    return own_reader.fetch(Endpoint(path, NO_GAP, parse=partial(_parse_runs, node)))
+
+
+def _probe_any_node_has_history(reader: ClusterReader) -> bool:
+    """Judge by the node that we connect to, and those whose status the call has requested."""
+    nodes = [node for node in reader.online if reader.has_requested(OPTIONAL_NODE_STATUS, node)]
+    nodes += filter(None, [reader.fetch_serving_node()])
+    newest = max((_fetch_version(reader, node) for node in nodes), default=())
+    # Without Sys.Audit, the token sees no node's status.
+    return (newest or parse_version(reader.fetch_dict(VERSION).get("version"))) >= FIRST_VERSION
+
+
+def _fetch_version(reader: ClusterReader, node: str) -> tuple[int, ...]:
+    """Return the version of a node's pve-manager, or () if it is unknown."""
+    return parse_version(reader.fetch_dict(OPTIONAL_NODE_STATUS, node).get("pveversion"))[:3]
+
+
+def _parse_runs(node: str, data: object) -> list[AptRun]:
+    """Parse the response, which has the newest run first."""
+    return [
+        AptRun(
+            node,
+            parse_int(row.get("start-time")) or 0,
+            parse_int(row.get("end-time")) or 0,
+            _parse_result(row),
+            len(packages := parse_rows(row.get("packages"))),
+            _parse_named_changes(packages),
+            is_last=index == 0,
+        )
+        for index, row in enumerate(parse_rows(data))
+    ]
+
+
+def _parse_result(row: Row) -> AptResult:
+    if row.get("error") is not None:
+        return AptResult.FAILED
+    if row.get("end-time") is not None:
+        return AptResult.SUCCEEDED
+    if row.get("running") is None:
+        return AptResult.RUNNING_OR_INTERRUPTED
+    return AptResult.RUNNING if parse_bool(row["running"]) else AptResult.INTERRUPTED
+
+
+def _parse_named_changes(packages: list[Row]) -> tuple[PackageChange, ...]:
+    main = [row for row in packages if MAIN_PACKAGE.fullmatch(str(row.get("package")))]
+    keys = ("package", "action", "old-version", "new-version")
+    changes = {
+        PackageChange(*(sanitize(row.get(key) or "", MAX_NAME_CHARS) for key in keys))
+        for row in main or packages[:MAX_OTHER_CHANGES]
+    }
+    return tuple(sorted(changes))

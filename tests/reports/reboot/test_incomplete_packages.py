@@ -1,0 +1,100 @@
+"""Test the warning on packages that are not completely installed."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
+from tests.support.overrides import set_response, set_row, use_health_recording
+from tests.support.periods import list_section
+from tests.support.replay import record_requests
+from tests.support.scenarios import healthy_recording
+
+VERSIONS_PATH = "/nodes/pve1/apt/versions"
+REBOOT_ADVICE = {"tool": "list_machines", "node": "pve1"}
+WARNING = (
+    "WARNING: Not completely installed on pve1: {}. Do not reboot the node until its upgrade has "
+    "finished, and dpkg --audit there lists no incomplete package. If no upgrade is running, run "
+    "dpkg --configure -a, and then apt dist-upgrade."
+)
+
+
+def set_package(name, state="Installed", **fields):
+    fields = {"CurrentState": state, "OldVersion": "1", "Version": "1"} | fields
+    return set_row(VERSIONS_PATH, "Package", name, **fields)
+
+
+MANAGER = set_package("pve-manager", ManagerVersion="9.2.11/1")
+UNPACKED = set_package("qemu-server", "UnPacked")
+
+
+@pytest.mark.parametrize("state", ["UnPacked", "HalfConfigured", "HalfInstalled"])
+@pytest.mark.parametrize("arguments", [{}, REBOOT_ADVICE], ids=str)
+def test_an_incomplete_package_gets_a_warning(ask, arguments, state):
+    answer = ask(MANAGER, set_package("qemu-server", state), **arguments)
+    assert list_section(answer, "Problems") == [WARNING.format("qemu-server")]
+    assert WARNING.format("qemu-server") in answer.data.get("attention", answer.data["notes"])
+
+
+def test_its_node_gets_no_good_news_on_updates(ask):
+    assert "show no updates on pve2, pve3 (" in ask(MANAGER, UNPACKED).text
+
+
+def test_a_real_unpacked_package_is_found(ask):
+    answer = ask(use_health_recording("updates", "healthy"))
+    assert list_section(answer, "Problems") == [WARNING.format("zfsutils-linux")]
+
+
+@pytest.mark.parametrize(("running", "has_updates"), [("9.2.11/1", True), ("9.2.10/1", False)])
+def test_an_incomplete_manager_is_reported_whatever_its_version(ask, running, has_updates):
+    manager = set_package("pve-manager", "HalfConfigured", ManagerVersion=running)
+    text = ask(manager, set_package("corosync", Version="2")).text
+    assert WARNING.format("pve-manager") in text
+    assert ("Updates are available on pve1: corosync." in text) is has_updates
+
+
+@pytest.mark.parametrize("state", ["ConfigFiles", "NotInstalled"])
+@pytest.mark.parametrize("arguments", [{}, REBOOT_ADVICE], ids=str)
+def test_a_removed_package_is_no_problem(ask, arguments, state):
+    assert "WARNING" not in ask(MANAGER, set_package("ifupdown", state), **arguments).text
+
+
+@pytest.mark.parametrize(
+    "arguments", [{"name": "100"}, {"node": "pve2"}, {"node": "pve1", "status": "stopped"}], ids=str
+)
+def test_other_lists_do_not_read_the_nodes_packages(ask, monkeypatch, arguments):
+    urls = record_requests(monkeypatch)
+    assert "WARNING" not in ask(MANAGER, UNPACKED, tool="list_machines", **arguments).text
+    assert not [url for url in urls if VERSIONS_PATH in url]
+
+
+@pytest.mark.parametrize("seconds", [0.1, 3, 9], ids=["fast", "slow", "after its timeout"])
+def test_the_warning_ends_with_the_repair(monkeypatch, seconds):
+    update = set_package("corosync", Version="2")  # a slow response with only this one is reused
+    delay = delay_response(VERSIONS_PATH, seconds)
+    cluster = ChangingCluster(healthy_recording(MANAGER, update, UNPACKED, delay))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert (WARNING.format("qemu-server") in client.get_overview().attention) is (seconds < 8)
+    cluster.change_to(healthy_recording(MANAGER))
+    cluster.clock.sleep(5)
+    assert not client.get_overview().attention
+
+
+def test_the_advice_on_a_reboot_does_not_trust_an_earlier_response(monkeypatch):
+    cluster = ChangingCluster(healthy_recording(MANAGER))
+    cluster.start(monkeypatch)
+    client = new_client()
+    assert not client.get_overview().attention
+    cluster.change_to(healthy_recording(MANAGER, UNPACKED))
+    assert WARNING.format("qemu-server") in client.get_all_machines(node="pve1").notes
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [delay_response(VERSIONS_PATH, 60), set_response(VERSIONS_PATH, None, 500, "got timeout")],
+    ids=["late", "failed"],
+)
+def test_a_missing_response_is_a_gap_beside_the_whole_advice(ask, fault):
+    answer = ask(fault, **REBOOT_ADVICE)
+    assert list_section(answer, "Not checked")[0].startswith("incomplete packages on pve1: ")
+    assert list_section(answer, "If") == list_section(ask(**REBOOT_ADVICE), "If")
