@@ -55,12 +55,11 @@ def list_gaps(answer):
 
 def test_a_run_names_its_main_packages(list_runs):
     qemu = build_change("pve-qemu-kvm", old="11.1.1-1", new="11.1.1-2")
-    assert list_runs(add_run(3 * DAY, qemu, others=46)) == [
-        (
-            "APT changed 47 packages on pve1 on Mon at 19:03 (3 days ago), including pve-qemu-kvm "
-            "11.1.1-1 to 11.1.1-2."
-        )
-    ]
+    (line,) = list_runs(add_run(3 * DAY, qemu, others=46))
+    assert line == (
+        "APT changed 47 packages on pve1 on Mon at 19:03 (3 days ago), including pve-qemu-kvm "
+        "11.1.1-1 to 11.1.1-2."
+    )
 
 
 @pytest.mark.parametrize(
@@ -74,12 +73,11 @@ def test_a_run_names_its_main_packages(list_runs):
 )
 @pytest.mark.parametrize("call", ["recent", "reboot", "lookup"])
 def test_a_run_that_has_not_succeeded_has_only_a_plan(list_runs, call, status, outcome, advice):
-    assert list_runs(add_run(7 * HOUR, "proxmox-kernel-7.0", status=status), **CALLS[call]) == [
-        (
-            f"APT started on pve1 at 12:03 (7 h ago), and {outcome}. Its plan included "
-            f"proxmox-kernel-7.0 1.0 to 1.1.{advice}"
-        )
-    ]
+    (line,) = list_runs(add_run(7 * HOUR, "proxmox-kernel-7.0", status=status), **CALLS[call])
+    assert line == (
+        f"APT started on pve1 at 12:03 (7 h ago), and {outcome}. Its plan included "
+        f"proxmox-kernel-7.0 1.0 to 1.1.{advice}"
+    )
 
 
 def test_a_failure_can_have_no_plan(list_runs):
@@ -132,14 +130,12 @@ def test_the_advice_on_a_reboot_has_only_the_nodes_own_last_run(list_runs):
 
 @pytest.mark.parametrize(("others", "count"), [(4, "5 packages"), (2, "up to 5 packages")])
 def test_equal_runs_share_a_sentence(list_runs, others, count):
-    runs = add_run(3 * HOUR, "corosync", others=4)
-    runs = runs, add_run(2 * HOUR, "corosync", node="pve3", others=others)
-    assert list_runs(*runs) == [
-        (
-            f"APT changed {count} in each of 2 runs on pve1, pve3 between 16:03 and 17:03 (3 h to 2 h "
-            "ago), including corosync 1.0 to 1.1."
-        )
-    ]
+    first = add_run(3 * HOUR, "corosync", others=4)
+    (line,) = list_runs(first, add_run(2 * HOUR, "corosync", node="pve3", others=others))
+    assert line == (
+        f"APT changed {count} in each of 2 runs on pve1, pve3 between 16:03 and 17:03 (3 h to 2 h "
+        "ago), including corosync 1.0 to 1.1."
+    )
 
 
 def test_repeated_failures_are_counted(list_runs):

@@ -40,13 +40,12 @@ def list_risks(ask):
 
 
 def test_a_slow_guest_is_named_with_both_times(list_risks):
-    assert list_risks(SLOW) == [
-        (
-            "Rebooting pve1 may force off a machine, which can lose data: VM 100 (web) would get 3 min "
-            "to shut down, but its shutdown task on 2026-12-08 at 18:00 took 5 min. Ask the user how "
-            "to shut it down cleanly."
-        )
-    ]
+    (risk,) = list_risks(SLOW)
+    assert risk == (
+        "Rebooting pve1 may force off a machine, which can lose data: VM 100 (web) would get 3 min "
+        "to shut down, but its shutdown task on 2026-12-08 at 18:00 took 5 min. Ask the user how "
+        "to shut it down cleanly."
+    )
 
 
 def test_that_needs_no_request(list_risks, monkeypatch):
