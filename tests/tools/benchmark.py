@@ -52,6 +52,16 @@ SLOW_CALL_ROUNDS = 9
 GROWTH_ROUNDS = 3
 PERIOD_CLUSTERS = ((1, 25, 4), (1, 25, 40), (16, 400, 40), (16, 400, 400))  # the last: storages
 CHANGING_CLUSTERS = ((1, 40, 1), (1, 400, 10), (16, 400, 1), (16, 4_000, 10))  # the last: job pairs
+UPGRADED_CLUSTERS = ((1, 25, 50), (16, 400, 50), (16, 400, 500))  # the last: APT's runs per node
+UPGRADE_CALLS = {
+    "overview": ("list_infrastructure", {}),
+    "period": ("list_infrastructure", {"since": "14d"}),
+    "node": ("list_machines", {"node": "pve01"}),
+}
+RETENTION_CALLS = {
+    "overview": ("list_infrastructure", {}),
+    "lookup": ("list_machines", {"name": "app-0016"}),
+}
 DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
@@ -188,6 +198,7 @@ def measure_headline_times(checkouts: list[Path]) -> None:
 
 
 def measure_startup_times(checkouts: list[Path]) -> None:
+    """Print the cost of the start beside an empty SDK server's, and of the first call."""
     with serve_in_subprocess(1, 25, LATENCY) as environ:
         starts = [partial(measure_start, checkout, environ) for checkout in checkouts]
         command_start = partial(measure_start, ROOT, environ, "-c", COMMAND_SCRIPT)
@@ -301,6 +312,32 @@ def measure_changes(checkouts: list[Path]) -> None:
             print_figures(label, runs, SLOW_CALL_ROUNDS)
 
 
+def measure_upgrades(checkouts: list[Path]) -> None:
+    """Print the cost of the calls that read APT's history, with a usual and a tenfold length."""
+    for nodes, machines, apt_runs in UPGRADED_CLUSTERS:
+        label = f"{nodes} nodes, {apt_runs} runs"
+        options = {"with_rrd": True, "apt_runs": apt_runs}
+        measure_calls(checkouts, label, (nodes, machines), options, UPGRADE_CALLS)
+
+
+def measure_retentions(checkouts: list[Path]) -> None:
+    """Print the cost of comparing a usual and a tenfold number of jobs that share their guests."""
+    for machines, jobs in ((40, 2), (400, 20), (400, 200)):
+        label = f"{machines} machines, {jobs} jobs"
+        measure_calls(checkouts, label, (4, machines), {"overlapping_jobs": jobs}, RETENTION_CALLS)
+
+
+def measure_calls(
+    checkouts: list[Path], label: str, size: tuple[int, int], options: dict, calls: dict
+) -> None:
+    """Print the cost of each repeated call. `size` has the numbers of nodes and machines."""
+    with serve_in_subprocess(*size, LATENCY, **options) as environ, ExitStack() as stack:
+        servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+        for name, (tool, arguments) in calls.items():
+            runs = [partial(measure_call, server, tool, **arguments) for server in servers]
+            print_figures(f"{name}, {label}", runs, SLOW_CALL_ROUNDS)
+
+
 def measure_overviews(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
     """Return the CPU time of a new server's first overview, and the average of the next ones."""
     with start_server(checkout, environ) as server:
@@ -338,47 +375,43 @@ def read_peak_memory(pid: int) -> int:
     return int(psutil.Process(pid).memory_info().rss)
 
 
+# Each option measures only its own part.
+MEASUREMENT_BY_OPTION = {
+    "headline": measure_headline_times,
+    "start": measure_startup_times,
+    "periods": measure_periods,
+    "changes": measure_changes,
+    "retentions": measure_retentions,
+    "upgrades": measure_upgrades,
+    "growth": measure_growth,
+}
+
+
 def main() -> None:
     parser = ArgumentParser("python -m tests.tools.benchmark", description=__doc__)
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("other", nargs="?", type=Path, help="another checkout to compare with")
-    mode.add_argument("--soak", action="store_true", help="check for resource leaks instead")
-    parser.add_argument("--headline", action="store_true", help="measure only the headline figures")
-    parser.add_argument("--start", action="store_true", help="measure only the start")
-    parser.add_argument("--growth", action="store_true", help="measure only how the cost grows")
-    parser.add_argument("--periods", action="store_true", help="measure only a period's overview")
-    parser.add_argument("--changes", action="store_true", help="measure only the slow changes")
+    soak = "Make 2,000 calls with pauses and a hung node; fail if files, threads or memory grow."
+    mode.add_argument("--soak", action="store_true", help=soak)
+    for name, measure in MEASUREMENT_BY_OPTION.items():
+        parser.add_argument(f"--{name}", action="store_true", help=measure.__doc__.splitlines()[0])
     options = parser.parse_args()
     if options.soak:
         sys.exit(0 if run_soak() else 1)
 
     checkouts = [ROOT, options.other.resolve()] if options.other else [ROOT]
-    if options.start:
-        measure_startup_times(checkouts)
-        return
-    if options.growth:
-        measure_growth(checkouts)
-        return
-    if options.periods:
-        measure_periods(checkouts)
-        return
-    if options.changes:
-        measure_changes(checkouts)
-        return
-    measure_headline_times(checkouts)
-    if options.headline:
+    chosen = [measure for name, measure in MEASUREMENT_BY_OPTION.items() if vars(options)[name]]
+    for measure in chosen or MEASUREMENT_BY_OPTION.values():
+        measure(checkouts)
+    if chosen:
         return
     files, lines = zip(*map(count_files_and_lines, checkouts), strict=True)
     print_row("files in src", [files])
     print_row("lines in src", [lines])
-    measure_startup_times(checkouts)
     measure_call_times(checkouts)
     measure_storage_times(checkouts)
     measure_forgotten_machines(checkouts)
     measure_slow_calls(checkouts)
-    measure_periods(checkouts)
-    measure_changes(checkouts)
-    measure_growth(checkouts)
 
 
 if __name__ == "__main__":

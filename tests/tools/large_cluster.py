@@ -16,6 +16,7 @@ from aiohttp import web
 from fakepve import FakePve
 
 from tests.support import healthy
+from tests.support.apt_runs import NEWER, build_run
 from tests.support.cluster import Cluster, build_node_status, populate_large_cluster, serve_cluster
 from tests.support.rrd import (
     DAY,
@@ -46,6 +47,7 @@ BACKUP_STATES = ("all machines", "listed IDs", "stop mode", "failed")
 # It has no room for the next backup, so that the whole check runs.
 BACKUP_STORAGE = {"type": "nfs", "content": "backup", "shared": 1, "active": 1, "enabled": 1}
 BACKUP_STORAGE |= {"total": 100 << 30, "avail": 4 << 30, "volumes": {"data": {"size": 96 << 30}}}
+PACKAGES_PER_APT_RUN = 20
 HA_STATES = ("no rules", "one rule per node")
 NOW = int(time.time())
 LAST_BACKUP = NOW - TASK_INTERVAL  # the newest task of each node
@@ -141,6 +143,24 @@ def build_conflicting_job_responses(pairs: int, machines: int) -> dict[str, Any]
     return responses
 
 
+def build_overlapping_job_responses(count: int, machines: int) -> dict[str, Any]:
+    """Return the responses, by path, for jobs with different counts that each omit one machine."""
+    responses = build_job_responses(count, machines)
+    for n, job in enumerate(responses["/cluster/backup"]):
+        del job["vmid"]
+        job |= {"all": 1, "exclude": str(100 + n), "prune-backups": {"keep-last": 1 + n % 30}}
+    return responses
+
+
+@cache
+def build_apt_history_json(count: int) -> str:
+    """Return a node's runs of the last two weeks. Every fifth upgrades a main package."""
+    starts = (NOW - HOUR - n * 13 * DAY // count for n in range(count))
+    names = cycle(("pve-manager", "curl", "openssl", "tzdata", "vim"))
+    others = PACKAGES_PER_APT_RUN - 1
+    return json.dumps([build_run(start, next(names), others=others) for start in starts])
+
+
 @cache
 def add_long_backups(task_list: str, node: str, count: int) -> str:
     """Add `count` backups at the jobs' time of each night, which have begun to take longer."""
@@ -226,6 +246,8 @@ def build_cluster(
     jobs: int = 0,
     ha: str = "",
     changes: int = 0,
+    overlapping_jobs: int = 0,
+    apt_runs: int = 0,
 ) -> Cluster:
     """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
@@ -236,6 +258,8 @@ def build_cluster(
     `jobs` is the number of backup jobs that start together.
     `ha` lets HA manage all machines, in one of the HA_STATES.
     `changes` is a number of pairs of conflicting backup jobs, and of long backups per node and day.
+    `overlapping_jobs` is the number of backup jobs that each have nearly all machines.
+    `apt_runs` is the number of runs in each node's APT history, which also makes the nodes newer.
     """
     pve = FakePve()
     cluster = Cluster(pve)
@@ -271,6 +295,9 @@ def build_cluster(
     responses |= build_job_responses(jobs, machines) if jobs else {}
     responses |= build_ha_responses(vm_ids_by_node) if ha == "one rule per node" else {}
     responses |= build_conflicting_job_responses(changes, machines) if changes else {}
+    if overlapping_jobs:
+        responses |= build_overlapping_job_responses(overlapping_jobs, machines)
+    node_version = {"pveversion": f"pve-manager/{NEWER}/0"} if apt_runs else {}
     if ha:
         for guest in (*pve.vms, *pve.cts):
             guest.ha_state = "started" if guest.status == "running" else "stopped"
@@ -298,7 +325,9 @@ def build_cluster(
             data = build_task_list_json(node, type_filter, limit, vm_ids_by_node[node], backups)
             data = add_long_backups(data, node, changes) if changes else data
         elif top == "nodes" and rest[1:] == ["status"]:
-            data = json.dumps(build_node_status(cluster.node_usage(rest[0])))
+            data = json.dumps(build_node_status(cluster.node_usage(rest[0])) | node_version)
+        elif top == "nodes" and rest[1:] == ["apt", "history"]:
+            data = build_apt_history_json(apt_runs)
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]], backups)
         elif "agent" in rest:
