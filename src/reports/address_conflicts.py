@@ -10,7 +10,7 @@ Known limits:
 - A DHCP lease, or an address set inside a guest, counts only if running guests on one node report
   it. One of them must have it configured, or as the only IPv4 address of its only network device.
   A guest's interface is matched to a device by its MAC address, which a bridge or a bond inside
-  the guest may lack.
+  the guest may lack. An address on a tunnel or a VLAN interface inside a guest is not compared.
 - A running machine is compared only with the listed ones. In a list of more than three, only IP
   addresses count, and only if guests on one node also report them.
 - The stopped machines are also compared with up to 30 other running guests, beginning with those of
