@@ -11,6 +11,7 @@ from ....cluster.backups.replication import (
     parse_vm_id,
 )
 from ....cluster.guests.replication_jobs import REPLICATION_JOBS, ReplicationJob
+from ....cluster.nodes.missing_disks import fetch_missing_disks
 from ....cluster.nodes.stale_replicas import JobState, StaleReplica, fetch_stale_replicas
 from ....cluster.tasks.failure_reasons import fetch_failure_reasons, normalize_error
 from ....text.formatting import (
@@ -49,22 +50,39 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
     replicas = fetch_stale_replicas(reader, machines, context.fetch_all_machines())
     failing = (replica for replica in replicas if replica.state is JobState.FAILING)
     errors = fetch_failure_reasons(reader, {_build_path(r): r.job["error"] for r in failing})
+    lacking = _fetch_targets_without_disks(context, replicas)
 
     def get_group_key(replica: StaleReplica) -> tuple[Severity, JobState, str]:
         error = normalize_error(errors.get(_build_path(replica), ""), replica.machine.vm_id)
         return _choose_severity(replica), replica.state, error
 
     for (severity, state, _), group in group_by(replicas, get_group_key).items():
+        startable = [r for r in group if (r.machine.vm_id, r.job.get("target")) not in lacking]
         text = join_present(
             _explain_jobs(reader, state, group, errors.get(_build_path(group[0]), "")),
-            _describe_failover(group, reader.now),
-            _describe_failover_without_sync(group),
+            _describe_failover(startable, reader.now),
+            _describe_failover_without_sync(startable),
             NEXT_STEPS[state],
             _list_other_machines(group[MAX_NAMES:]),
             separator=" ",
         )
         yield Finding(severity, text)
     yield from _report_if_healthy(context, [job for _, job in fetch_job_statuses(reader, machines)])
+
+
+def _fetch_targets_without_disks(
+    context: RuleContext, replicas: list[StaleReplica]
+) -> set[tuple[int, str]]:
+    """Return the pairs of a vm_id and a node that `check_ha_disks` reports.
+
+    With the same arguments as in that rule, the search needs no further request.
+    """
+    if not any(replica.is_used_by_ha for replica in replicas):
+        return set()
+    missing = fetch_missing_disks(
+        context.reader, context.fetch_machines(), context.fetch_all_machines(), context.has_details
+    )
+    return {(machine.vm_id, node) for machine, _, nodes in missing for node in nodes}
 
 
 def _build_path(replica: StaleReplica) -> str:

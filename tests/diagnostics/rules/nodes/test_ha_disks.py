@@ -7,8 +7,10 @@ import pytest
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import NODES, set_resource, set_response, set_row
 from tests.support.periods import list_section
+from tests.support.replay import record_requests
 from tests.support.replication import find_problems, forget_tasks, list_task, replay_replication
-from tests.support.scenarios import SHARED_STORAGE, infrastructure_scenario
+from tests.support.scenarios import NOW, SHARED_STORAGE, infrastructure_scenario
+from tests.support.tasks import DAY
 from tests.support.transcripts import run_scenario
 
 MAY_MOVE = "HA may move"
@@ -308,3 +310,50 @@ def test_other_guests_in_state_error_have_left_no_disks_behind(ask, override):
 def test_the_failing_job_of_a_guest_in_state_error_says_nothing_about_a_failover(replay):
     (problem,) = find_problems(replay("ha-no-replica"), "A replication job is failing")
     assert problem.endswith("to pve3, no sync on record. See the node's Replication page.")
+
+
+SYNC_ERROR = "storage 'fast' is not available on node 'pve2'"
+
+
+def fail_replication(last_sync=NOW - 5 * DAY):
+    """Let the jobs of VM 100 to both other nodes fail."""
+    status = {"guest": 100, "last_sync": last_sync, "fail_count": 9, "error": SYNC_ERROR}
+    rows = [status | {"id": f"100-{n}", "target": node} for n, node in enumerate(NODES[1:])]
+    return UNDER_HA, replicate_to(*NODES[1:]), set_response("/nodes/pve1/replication", rows)
+
+
+def move_disk_to_storage_on(*nodes):
+    row = {"type": "storage", "storage": "fast", "plugintype": "zfspool", "status": "available"}
+    copies = (set_resource(f"storage/{node}/fast", node=node, **row) for node in nodes)
+    return configure(scsi0="fast:vm-100-disk-0"), *copies
+
+
+@pytest.mark.parametrize("call", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
+def test_a_target_that_lacks_a_disk_is_not_said_to_start_the_guest_with_old_data(ask, call):
+    answer = ask(*fail_replication(), *move_disk_to_storage_on("pve1", "pve3"), **call)
+    assert find_problems(answer, "cannot start: pve2 lacks a disk that VM 100 (web) has")
+    (problem,) = find_problems(answer, "replication jobs are failing")
+    assert problem.startswith("CRITICAL")
+    assert SYNC_ERROR in problem
+    assert "from pve1 to pve2, last synced on Sat at 19:03 (5 days ago)" in problem
+    assert "HA may try to start VM 100 (web) on pve3 with data that is 5 days old." in problem
+    assert "on pve2 with" not in problem
+
+
+def test_a_target_that_lacks_a_disk_is_not_said_to_have_old_data_or_none(ask):
+    answer = ask(*fail_replication(last_sync=0), *move_disk_to_storage_on("pve1", "pve3"))
+    assert find_problems(answer, "HA would find old data or none for VM 100 (web) on pve3.")
+
+
+def test_the_sentence_on_old_data_stays_if_the_disks_are_unknown(ask):
+    state = *fail_replication(), *move_disk_to_storage_on("pve1")
+    answer = ask(*state, fail("/nodes/pve1/qemu/100/config?current=1"))
+    assert not find_problems(answer, MAY_MOVE)
+    assert find_problems(answer, "HA may try to start VM 100 (web) on pve2 with data")
+
+
+def test_a_failing_job_adds_no_request_for_disks(monkeypatch):
+    urls = record_requests(monkeypatch)
+    list_paths(monkeypatch, *fail_replication(), add_ha_guests(range(1000, 1040)))
+    assert len(select_configs(urls)) == 30
+    assert len(urls) == len(set(urls))
