@@ -5,13 +5,14 @@ from statistics import fmean, median_low
 from typing import NamedTuple
 
 from ...text.period import Span
-from ...text.times import DAY
+from ...text.times import DAY, HOUR
 from ...transport.values import parse_int, parse_rows
 from .samples import Metric, parse_cpu_samples, summarize
 
 MAX_DAYS = 35  # Proxmox VE 8 has that many in a month's data, and version 9 has 30
-MIN_RUNNING_SHARE = 0.6  # the same work in fewer hours must not double the average
-MIN_EARLIER_DAYS = 7  # they include the peak of a weekly rhythm
+MAX_IGNORED_SECONDS = 4 * HOUR  # of running time in a day; a stopped VM runs for its backup
+FULL_DAY_SHARE = 0.6  # the same work in fewer hours must not double the average
+MIN_EARLIER_DAYS = 7  # full ones; they include the peak of a weekly rhythm
 # The days since a rise exceed the highest earlier day by this factor, and by this share of CPUs.
 MIN_RATIO = 2
 MIN_DIFFERENCE = 0.1
@@ -23,6 +24,7 @@ class DailyCpu(NamedTuple):
     span: Span
     share: float  # of its CPUs
     cores: float
+    is_full: bool  # it ran for most of the day
 
 
 class CpuRise(NamedTuple):
@@ -35,7 +37,7 @@ class CpuRise(NamedTuple):
 
 
 def parse_daily_cpu(data: object) -> list[DailyCpu]:
-    """Return the days on which a machine mostly ran, oldest first.
+    """Return the days on which a machine ran for more than a few hours, oldest first.
 
     The days are counted back from the end of the rows, so the result can be cached.
     """
@@ -49,15 +51,22 @@ def parse_daily_cpu(data: object) -> list[DailyCpu]:
         span = Span(start, start + DAY)
         summary = summarize(samples.select_starting_in(span))
         cores = summary.statistics.get(Metric.CORES)
-        if cores and summary.running_seconds >= MIN_RUNNING_SHARE * DAY:
-            days.append(DailyCpu(span, summary.statistics[Metric.CPU].average, cores.average))
+        if cores and summary.running_seconds > MAX_IGNORED_SECONDS:
+            share = summary.statistics[Metric.CPU].average
+            is_full = summary.running_seconds >= FULL_DAY_SHARE * DAY
+            days.append(DailyCpu(span, share, cores.average, is_full))
     return days
 
 
 def find_last_cpu_rise(days: Sequence[DailyCpu]) -> CpuRise | None:
-    """The day of a rise can have both levels, so it counts for neither."""
+    """Compare the full days since a rise with all earlier days.
+
+    The day of the rise can have both levels, so it counts for neither.
+    """
     for index in reversed(range(MIN_EARLIER_DAYS, len(days) - 1)):
-        earlier, later = days[:index], days[index + 1 :]
+        earlier, later = days[:index], [day for day in days[index + 1 :] if day.is_full]
+        if not days[index + 1].is_full or sum(day.is_full for day in earlier) < MIN_EARLIER_DAYS:
+            continue
         highest_share = max(day.share for day in earlier)
         min_share = max(MIN_RATIO * highest_share, highest_share + MIN_DIFFERENCE)
         min_cores = MIN_RATIO * max(day.cores for day in earlier)  # it may have fewer CPUs now

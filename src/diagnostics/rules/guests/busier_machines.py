@@ -48,8 +48,8 @@ def _build_endpoint(machine: Machine) -> Endpoint[list[DailyCpu]]:
 def _select_own_days(
     history: TaskHistory, machine: Machine, days: list[DailyCpu]
 ) -> list[DailyCpu]:
-    """Return the days of this machine's lifetime, or none if the latest day is not among them."""
-    if not days or abs(history.reader.now - days[-1].span.end) >= DAY:
+    """Return the days of this machine's lifetime, or none unless the latest day is a full one."""
+    if not days or not days[-1].is_full or abs(history.reader.now - days[-1].span.end) >= DAY:
         return []
     created = get_lifetime(history, machine).start
     return [day for day in days if day.span.start >= created]

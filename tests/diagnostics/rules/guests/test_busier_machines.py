@@ -36,6 +36,10 @@ def rise(days_ago=5, cpu=0.41, before=(), **changes):
     return lambda age: {"cpu": cpu} | changes if age < days_ago else dict(before)
 
 
+def run_for_ten_hours(age, cpu):
+    return {"cpu": cpu} if age % 1 < 10 / 24 else OFF
+
+
 BUSY = set_machine("qemu/100", cpu=0.4)
 
 
@@ -70,6 +74,14 @@ RISES = {
     "after seven days": (lambda age: OFF if age >= 9 else rise(1)(age), "since about 2026-12-16"),
     "twice and 10 points": (rise(cpu=0.201, before={"cpu": 0.1}), "20% of its CPUs"),
     "it pauses on one day": (lambda age: {} if 2 <= age < 3 else rise(7)(age), "2026-12-10"),
+    "a short day since is left out": (
+        lambda age: run_for_ten_hours(age, 1) if 2 <= age < 3 else rise()(age),
+        "41% of its CPUs on average since about 2026-12-12",
+    ),
+    "uneven earlier days are averaged": (
+        lambda age: OFF if age >= 16 else {"cpu": 0.14} if age >= 13 else rise()(age),
+        "since about 2026-12-12, and 7% before",
+    ),
     "it was off in between": (lambda age: OFF if 3 <= age < 9 else rise()(age), "2026-12-14"),
 }
 
@@ -79,6 +91,18 @@ RISES = {
 def test_a_rise_is_dated_to_within_a_day(find_observation, state, version):
     get_values, expected = RISES[state]
     assert expected in find_observation(set_month(get_values, version))
+
+
+@pytest.mark.parametrize(
+    ("days", "hours"), [([12], 2), (range(15, 30), 4)], ids=["one day", "a stopped VM's backups"]
+)
+def test_days_with_a_few_busy_hours_hide_no_rise(find_observation, days, hours):
+    def get_values(age):
+        if int(age) not in days:
+            return rise()(age)
+        return {"cpu": 0.9} if round(age % 1 * 24, 1) < hours else OFF
+
+    assert "since about 2026-12-12, and 4% before" in find_observation(set_month(get_values))
 
 
 QUIET_USAGE = {
@@ -93,6 +117,12 @@ QUIET_USAGE = {
     "most days since were calm": lambda age: {"cpu": 0.4} if age < 1 or 4 <= age < 6 else {},
     "the first day since was calm": lambda age: (
         OFF if age >= 11 else {} if 2 <= age < 3 else rise(4)(age)
+    ),
+    "it was as busy for ten hours a day": lambda age: (
+        run_for_ten_hours(age, 0.5) if 7 <= age < 21 else rise(7, 0.5)(age)
+    ),
+    "the earlier days were short": lambda age: (
+        run_for_ten_hours(age, 0.04) if age >= 8 else rise(1)(age)
     ),
     "six earlier days": lambda age: OFF if age >= 8 else rise(1)(age),
 }
