@@ -277,6 +277,16 @@ def test_a_clone_belongs_to_the_history_of_the_new_machine(fetch_timeline):
     ) == ["18:01 alice@pve cloned VM 900 (tmpl) to VM 106 (spare)."]
 
 
+def test_the_clones_of_two_sources_do_not_share_a_line(fetch_timeline):
+    assert fetch_timeline(
+        add_task_at(0, "qmclone", 900, log=["creating a clone of VM 900 with ID 106"]),
+        add_task_at(60, "qmclone", 100, log=["creating a clone of VM 100 with ID 101"]),
+    ) == [
+        "18:00 alice@pve cloned VM 900 (tmpl) to VM 106 (spare).",
+        "18:01 alice@pve cloned VM 100 (web) to VM 101 (ignorer).",
+    ]
+
+
 def test_a_broken_pipe_during_a_node_shutdown_is_not_a_failure(fetch_timeline):
     assert fetch_timeline(
         add_task_at(0, "stopall", user=ROOT, status="broken pipe"),

@@ -125,6 +125,11 @@ QUIET_STATES = {
         *add_runs(RISE),
         *add_runs([70] * 3, LAST_NIGHT - 10 * MINUTE, id="100"),
     ],
+    "they waited for a long backup, during which a short one failed": [
+        *add_runs(RISE),
+        *add_runs([70] * 3, LAST_NIGHT - 10 * MINUTE, id="100"),
+        *add_runs([1] * 3, LAST_NIGHT - 5 * MINUTE, id="101", status="interrupted by signal"),
+    ],
     "an offline node": [*add_runs(RISE), set_row("/nodes", "node", "pve1", status="offline")],
     **{
         f"they ended {delay} s after a console began": [
