@@ -309,7 +309,8 @@ class DemoCluster(Cluster):
         for key, load in {VM_ID_ON_FAILING_DISK: DISK_PRESSURE, "pve2": {"iowait": 0.06}}.items():
             self.history.episodes[key].append(UsageEpisode(self.now - HOUR, math.inf, load))
         self._add_overnight_load_peak()
-        self._add_rising_disk_load(103, since=days_ago(3, 14, 0))
+        self.history.rise_time = days_ago(3, 14, 0)
+        self._add_rising_disk_load(103, since=self.history.rise_time)
 
     def _add_boot(self, node: str, moment: int) -> None:
         self.pve.boot_times[node] = moment

@@ -3,6 +3,7 @@
 A node's usage is computed from the machines that run on it at the time, so that the figures add up.
 """
 
+import math
 import time
 from bisect import bisect_left
 from collections import defaultdict
@@ -45,16 +46,18 @@ class Guest(NamedTuple):
     storage: str = "local-lvm"
     kind: str = "qemu"
     has_guest_tools: bool = True  # the guest agent and the balloon driver
+    added_cpu: float = 0  # since `UsageHistory.rise_time`
 
     @property
     def disk_used(self) -> int:
         return int(self.disk * self.disk_fill * GIB)
 
-    def compute_usage(self, status: str) -> Row:
+    def compute_usage(self, status: str, has_risen: bool = True) -> Row:
         """Return the usage fields of the machine's row in /cluster/resources."""
         is_on = status in ("running", "paused")
         used = int(self.memory * GIB * (0.55 + self.cpu)) if is_on else 0
-        usage = {"cpu": self.cpu if status == "running" else 0, "mem": used}
+        cpu = self.cpu + self.added_cpu * has_risen
+        usage = {"cpu": cpu if status == "running" else 0, "mem": used}
         if self.kind == "lxc":
             return usage | {"disk": self.disk_used if is_on else 0}
         on_node = used + int(self.memory * GIB * GUEST_CACHE_RATIO) + QEMU_OVERHEAD if is_on else 0
@@ -65,7 +68,7 @@ GUESTS = {
     100: Guest("web", "pve1", "10.0.0.10", 4, 8, 40, 0.22, 0.45, "prod"),
     101: Guest("db", "pve2", "10.0.0.12", 12, 32, 300, 0.14, 0.71, "prod"),
     102: Guest("archive", "pve1", "10.0.0.14", 2, 4, 500, 0.03, 0.8, storage="old-nas"),
-    103: Guest("mail", "pve1", "10.0.0.25", 4, 16, 250, 0.11, 0.52, "prod"),
+    103: Guest("mail", "pve1", "10.0.0.25", 4, 16, 250, 0.11, 0.52, "prod", added_cpu=0.3),
     104: Guest("erp", "pve2", "10.0.0.30", 4, 12, 200, 0.18, 0.6, "prod", storage="nas"),
     105: Guest(
         "old-windows", "pve1", "10.0.0.41", 2, 8, 120, 0.06, 0.66, "lab", has_guest_tools=False
@@ -82,11 +85,11 @@ def list_guests(node: str) -> dict[int, Guest]:
     return {vm_id: guest for vm_id, guest in GUESTS.items() if guest.node == node}
 
 
-def compute_node_usage(node: str, statuses: Iterable[str]) -> Row:
+def compute_node_usage(node: str, statuses: Iterable[str], has_risen: bool = True) -> Row:
     """Return a node's usage fields. `statuses` has the status of each machine on the node."""
     cores, memory = NODE_OWN_CORES, NODE_OWN_MEMORY
     for guest, status in zip(list_guests(node).values(), statuses, strict=True):
-        usage = guest.compute_usage(status)
+        usage = guest.compute_usage(status, has_risen)
         cores += usage["cpu"] * guest.cores
         memory += usage.get("memhost", usage["mem"])
     sizes = {"maxcpu": NODE_CORES, "maxmem": 64 * GIB, "disk": 14 * GIB, "maxdisk": 94 * GIB}
@@ -98,6 +101,7 @@ class UsageHistory:
 
     def __init__(self) -> None:
         self.episodes: dict[str | int, list[UsageEpisode]] = defaultdict(list)
+        self.rise_time = math.inf  # when the machines with `added_cpu` became busier
         self._changes: dict[str | int, list[tuple[float, str]]] = defaultdict(list)
 
     def set_status(self, key: str | int, status: str, moment: float) -> None:
@@ -114,13 +118,15 @@ class UsageHistory:
         vm_ids = list(list_guests(node))
 
         @cache
-        def build_metrics(*statuses: str) -> MetricsFunction:
-            return build_node_metrics(compute_node_usage(node, statuses), self.episodes[node])
+        def build_metrics(has_risen: bool, *statuses: str) -> MetricsFunction:
+            usage = compute_node_usage(node, statuses, has_risen)
+            return build_node_metrics(usage, self.episodes[node])
 
         def values_at(moment: int) -> Row:
             if self.get_status(node, moment) != "online":
                 return {}
-            metrics_at = build_metrics(*(self.get_status(vm_id, moment) for vm_id in vm_ids))
+            statuses = (self.get_status(vm_id, moment) for vm_id in vm_ids)
+            metrics_at = build_metrics(moment > self.rise_time, *statuses)
             return metrics_at(moment) | {"swaptotal": NODE_SWAP}
 
         return values_at
@@ -129,16 +135,17 @@ class UsageHistory:
         guest = GUESTS[vm_id]
 
         @cache
-        def build_metrics(status: str) -> MetricsFunction:
+        def build_metrics(has_risen: bool, status: str) -> MetricsFunction:
             sizes = {"maxcpu": guest.cores, "maxmem": guest.memory * GIB}
             episodes = [stopped_episode(0)] if status == "stopped" else self.episodes[vm_id]
-            return build_guest_metrics(guest.compute_usage(status) | sizes, episodes)
+            return build_guest_metrics(guest.compute_usage(status, has_risen) | sizes, episodes)
 
         def values_at(moment: int) -> Row:
             status = self.get_status(vm_id, moment)
             if not status or self.get_status(guest.node, moment) != "online":
                 return {}
-            return build_metrics(status)(moment) | {"maxdisk": guest.disk * GIB}
+            metrics_at = build_metrics(moment > self.rise_time, status)
+            return metrics_at(moment) | {"maxdisk": guest.disk * GIB}
 
         return values_at
 
