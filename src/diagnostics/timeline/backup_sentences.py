@@ -116,12 +116,11 @@ def _format_run_times(formatter: NameFormatter, line: Line) -> str:
         time = line.last_time
         day = "today " if formatter.is_today(time) else ""
         latest = [entry for entry in line.entries if entry.time >= time - MAX_BURST_INTERVAL]
-        text += ", most recently"
-        if _format_status(latest) != _format_status(line.entries):
-            text += f" {_format_status(latest)}"
-        text += f" {day}{formatter.times.format_moment(time)}"
+        text += f"; the last of these runs began {day}{formatter.times.format_moment(time)}"
         if format_nodes(latest) != format_nodes(line.entries):
             text += f" on {format_nodes(latest)}"
+        if _format_status(latest) != _format_status(line.entries):
+            text += f" and ended {_format_status(latest)}"
     return text
 
 

@@ -11,18 +11,19 @@ from .phrases import NameFormatter, format_repetitions
 from .task_sentences import describe_tasks
 
 CLOCK = re.compile(r"\d\d:\d\d")
+# A count can end with an interval, and "every 2 h after a stop" would read as a delay.
 SENTENCE_BY_EVENT_TYPE = {
     InferredEvent.HA_RECOVERY: (
         "HA recovered {machines}{count} on {node} after {lost_node} went offline"
     ),
     InferredEvent.HA_RESTART: (
-        "HA restarted {machines}{count} after a stop without a Proxmox task"
+        "HA restarted {machines} after a stop without a Proxmox task{count}"
     ),
     InferredEvent.STOP_BY_BACKUP: (
         "{machines} stopped without a Proxmox task{count}, at about the time of a stop mode backup"
     ),
     InferredEvent.LEFT_OFF_BY_BACKUP: (
-        "{machines} stayed off{count} after being shut down by a stop mode backup"
+        "{machines} stayed off after being shut down by a stop mode backup{count}"
     ),
     InferredEvent.STOP_WITH_NODE: (
         "{machines} stopped{count} when node {node} went down, or just before"
@@ -35,7 +36,7 @@ SENTENCE_BY_EVENT_TYPE = {
         "inside or a crash"
     ),
     InferredEvent.UNEXPLAINED_STOP: "{machines} stopped{count}; the cause is unknown",
-    InferredEvent.LATE_STOP: "{machines} went off{count} {cause}",
+    InferredEvent.LATE_STOP: "{machines} went off {cause}{count}",
     InferredEvent.RESTART_WITHOUT_TASK: (
         "{machines} restarted without a Proxmox task{count}, as the uptime shows"
     ),

@@ -119,6 +119,31 @@ def test_starts_from_before_ha_managed_a_machine_are_not_counted_as_restarts(ask
     assert "VM 300 (db) 4 times" in warning
 
 
+HOURLY_RESTARTS = [
+    put_under_ha("qemu/300", "pve2"),
+    *(
+        add_task_at(-n * 3660, "qmstart", 300, ROOT, node="pve2", log=[STARTED_BY_HA_LINE])
+        for n in range(71)
+    ),
+]
+
+
+def test_the_warning_on_days_of_restarts_by_ha_says_that_it_covers_one_day(ask):
+    (warning,) = ask(*HOURLY_RESTARTS).data["attention"]
+    assert warning == (
+        "WARNING: In the last 24 hours, HA restarted VM 300 (db) 23 times between Wed 19:38 and "
+        "today 18:00 (23 h to 1 h ago) because it had stopped without a stop task."
+    )
+
+
+def test_the_interval_of_restarts_by_ha_does_not_read_as_a_delay(ask):
+    done = ask(*HOURLY_RESTARTS, since="2d").data["done"]
+    (line,) = (line for line in done if "HA restarted" in line)
+    assert line.endswith(
+        "HA restarted VM 300 (db) after a stop without a Proxmox task 47 times, once an hour."
+    )
+
+
 def test_a_restart_by_ha_claims_only_that_the_stop_had_no_task(ask):
     starts = [
         add_task_at(at, "qmstart", 300, ROOT, node="pve2", log=[STARTED_BY_HA_LINE])
@@ -269,8 +294,8 @@ def test_a_machine_that_keeps_restarting_is_a_problem(ask, count, is_problem):
         for delay, task_type in ((0, "qmstop"), (5, "qmstart"))
     ]
     expected = (
-        "WARNING: Reset or restarted again and again: VM 100 (web) 24 times between "
-        "06:30 and 18:00 (13 h to 1 h ago) by watchdog@pve."
+        "WARNING: Reset or restarted again and again in the last 24 hours: VM 100 (web) 24 times "
+        "between 06:30 and 18:00 (13 h to 1 h ago) by watchdog@pve."
     )
     assert ask(*tasks).data["attention"] == [expected] * is_problem
 

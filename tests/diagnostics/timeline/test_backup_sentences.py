@@ -132,7 +132,7 @@ def test_runs_with_unread_logs_get_only_the_status_of_their_tasks(ask_in_the_mor
     (line,) = ask_in_the_morning(*runs, *thaws, tool="list_infrastructure", since="30d").data[
         "done"
     ]
-    assert re.search(r"ended with OK on pve1, most recently on Thu at 20:00\.$", line)
+    assert line.endswith("ended with OK on pve1; the last of these runs began on Thu at 20:00.")
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,26 @@ def test_an_old_warning_does_not_taint_the_latest_run(ask_in_the_morning):
     warned = add_backup_task(LAST_NIGHT - 3 * DAY, *PVE1_MACHINES, status="WARNINGS: 1")
     runs = [add_backup_task(LAST_NIGHT - n * DAY, *PVE1_MACHINES) for n in (0, 1, 2, 4)]
     (line,) = ask_in_the_morning(warned, *runs, tool="list_infrastructure", since="7d").data["done"]
-    assert line.endswith("partly with warnings on pve1, most recently with OK on Thu at 20:00.")
+    assert line.endswith(
+        "partly with warnings on pve1; the last of these runs began on Thu at 20:00 and ended with "
+        "OK."
+    )
+
+
+@pytest.mark.parametrize(("last_nodes", "place"), [(NODES[:2], ""), (NODES[:1], " on pve1")])
+def test_the_start_of_a_jobs_last_run_is_not_given_as_its_end(
+    ask_in_the_morning, last_nodes, place
+):
+    machines = {"pve1": PVE1_MACHINES, "pve2": [300]}
+    runs = [
+        add_backup_task(start, *machines[node], node=node, endtime=start + 2 * HOUR)
+        for start in (LAST_NIGHT - 2 * DAY, LAST_NIGHT - DAY, LAST_NIGHT)
+        for node in (last_nodes if start == LAST_NIGHT else machines)
+    ]
+    (line,) = ask_in_the_morning(*runs, tool="list_infrastructure", since="7d").data["done"]
+    assert line.endswith(
+        f"ended with OK on pve1, pve2; the last of these runs began on Thu at 20:00{place}."
+    )
 
 
 KILLED = "unexpected status"

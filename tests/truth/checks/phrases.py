@@ -41,6 +41,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK} .*ended (?:partly )?with (?:OK|warnings){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
+    rf"the last of these runs began{_ON_NODES}(?:.* and ended)?": {Verb.BACKUP_TASK},
     r"then the task failed": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
     rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
@@ -180,7 +181,7 @@ MACHINE_TALLY = re.compile(
 )
 SLOWER_BACKUPS = re.compile(
     r"the successful tasks at the times of job .*?have taken about (?P<since>[\w ]+?) since "
-    r"(?P<date>[\d-]+), and usually up to (?P<before>[\w ]+?) before"
+    r"(?P<date>[\d-]+), whereas most earlier ones took up to (?P<before>[\w ]+)"
 )
 FAILED_MACHINES = re.compile(r"(?:^|(?<=[;,] ))(\d+) failed")
 # The last backup of these machines may have failed too.
@@ -188,7 +189,7 @@ UNKNOWN_MACHINES = re.compile(r"(\d+) (?:on an offline node|with no known result
 NO_BACKUP_ON_RECORD = re.compile(r"No backup of .* on record[^.]*")
 BACKUP_SIZES = re.compile(
     r"[Tt]he latest (?:known )?good backups? of (?:(?P<some>\d+) of the \d+|the (?P<all>\d+)|.*?) "
-    r"(?:machines )?wrote (?P<mib>[\d.]+) MiB"
+    r"(?:machines )?to storage .*?wrote (?P<mib>[\d.]+) MiB"
 )
 NO_KNOWN_BACKUP = re.compile(r"(?<!had )no known backup|[Nn]o good backup.* in the latest logs")
 LAST_GOOD_BACKUP = re.compile(r"Last (?P<known>known )?good backup[^:]*: [^(]*")

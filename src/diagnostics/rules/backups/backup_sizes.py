@@ -31,14 +31,14 @@ def _describe_sizes(
     archives = [guest.archives[0] for guest in guests if guest.archives]
     latest = "latest good" if probe_all_later_logs(record, archives) else "latest known good"
     total = sum(archive.size for archive in archives)
-    predicate = f"wrote {format_file_size(total)} to {format_storage_location(storage)}"
+    ending = f"to {format_storage_location(storage)} wrote {format_file_size(total)}"
     if storage.total and storage.available is not None:
-        predicate += f", which has {format_bytes(storage.available)} free"
-    predicate += f". {_compare_with_usage(backup_storage, total)}"
+        ending += f", and the storage has {format_bytes(storage.available)} free"
+    ending += f". {_compare_with_usage(backup_storage, total)}"
     machines = f"the {pluralize(len(guests), 'machine')}"
     if len(archives) == 1:
         others = f" (1 of {machines})" if len(guests) > 1 else ""
-        return f"The {latest} backup of {archives[0].machine.short}{others} {predicate}"
+        return f"The {latest} backup of {archives[0].machine.short}{others} {ending}"
     if len(archives) < len(guests):
         machines = f"{len(archives):,} of {machines}"
     archives.sort(key=lambda archive: -archive.size)
@@ -46,7 +46,7 @@ def _describe_sizes(
         f"{archive.machine.short} {format_file_size(archive.size)}"
         for archive in archives[:MAX_LARGEST_BACKUPS]
     )
-    return f"Together, the {latest} backups of {machines} {predicate} Largest: {largest}."
+    return f"Together, the {latest} backups of {machines} {ending} Largest: {largest}."
 
 
 def _compare_with_usage(backup_storage: BackupStorage, total: int) -> str:

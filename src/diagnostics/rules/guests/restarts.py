@@ -46,6 +46,8 @@ def check_ha_restarts(context: RuleContext) -> Iterator[Finding]:
             )
             pronoun = inflect(starts_by_name, "it", "they")
             text = f"{actor} restarted {names} because {pronoun} had stopped without a stop task."
+            if len(starts) > len(starts_by_name):  # the first of a series may not be its beginning
+                text = f"In the last 24 hours, {text}"
         yield Finding(Severity.WARNING, text)
 
 
@@ -127,7 +129,8 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
             users = join_truncated(sorted({format_user(task, machine) for task in restarts}))
             descriptions.append(f"{machine.short} {occasions} by {users}")
     if descriptions:
-        text = f"Reset or restarted again and again: {join_truncated(descriptions, '; ')}."
+        machines = join_truncated(descriptions, "; ")
+        text = f"Reset or restarted again and again in the last 24 hours: {machines}."
         yield Finding(Severity.WARNING, text)
 
 

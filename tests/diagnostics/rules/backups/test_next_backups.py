@@ -42,6 +42,7 @@ def list_sizes(answer):
 
 
 NIGHTLY = (add_job(), back_up())
+WROTE = 'to storage "usb" on pve wrote'
 TOO_FULL = leave_free(212)
 UNPRUNED = back_up({100: 150, 101: 160, 200: 2}, lines=())
 
@@ -55,11 +56,20 @@ def test_the_overview_has_the_sizes_and_the_free_space(run):
     answer, _ = run(*NIGHTLY, *leave_free(600, reserve=50))
     (line,) = list_sizes(answer)
     assert line == (
-        'Together, the latest good backups of the 3 machines wrote 325.0 GiB to storage "usb" on '
-        "pve, which has 550.0 GiB free. Older backups can take further space. Largest: VM 101 (db) "
-        "223.0 GiB, VM 100 (web) 100.0 GiB, CT 200 (dns) 2.0 GiB."
+        'Together, the latest good backups of the 3 machines to storage "usb" on pve wrote 325.0 '
+        "GiB, and the storage has 550.0 GiB free. Older backups can take further space. Largest: "
+        "VM 101 (db) 223.0 GiB, VM 100 (web) 100.0 GiB, CT 200 (dns) 2.0 GiB."
     )
     assert line in answer.data["good_news"]
+
+
+def test_backups_are_the_latest_only_of_their_storage(run):
+    weekly = add_job(LAST_NIGHT - 3 * DAY, every=7 * DAY), back_up(time=LAST_NIGHT - 3 * DAY)
+    nightly = add_job(storage="nas", id="nightly", schedule="20:00")
+    later = back_up({100: 1, 101: 2, 200: 3}, storage="nas")
+    sizes = " ".join(list_sizes(run(*weekly, nightly, later)[0]))
+    assert f"the latest good backups of the 3 machines {WROTE} 325.0 GiB" in sizes
+    assert 'the latest good backups of the 3 machines to storage "nas" wrote 6.0 GiB' in sizes
 
 
 def test_the_sizes_are_those_of_the_good_backups_if_later_ones_failed(run):
@@ -67,18 +77,18 @@ def test_the_sizes_are_those_of_the_good_backups_if_later_ones_failed(run):
         {100: 1, 101: None, 200: 2}, _101="job failed with err -5 - Input/output error"
     )
     answer, _ = run(add_job(), back_up(time=LAST_NIGHT - 9 * DAY), failed)
-    assert "the latest good backups of the 3 machines wrote 226.0 GiB" in list_sizes(answer)[0]
+    assert f"the latest good backups of the 3 machines {WROTE} 226.0 GiB" in list_sizes(answer)[0]
 
 
 @pytest.mark.parametrize(
     ("overrides", "expected"),
     [
-        ([add_job(), back_up({100: 1, 101: 2})], "backups of 2 of the 3 machines wrote 3.0 GiB"),
-        ([add_job(vmid="100,101"), back_up()], "backups of the 2 machines wrote 323.0 GiB"),
-        ([add_job(vmid="100"), back_up()], "latest good backup of VM 100 (web) wrote 100.0 GiB"),
-        ([add_job(), back_up({100: 1})], "of VM 100 (web) (1 of the 3 machines) wrote 1.0 GiB"),
-        ([add_job(storage="nas"), back_up(storage="nas")], 'to storage "nas", which has'),
-        ([*NIGHTLY, add_job(id="other", schedule="20:00")], "of the 3 machines wrote 325.0 GiB"),
+        ([add_job(), back_up({100: 1, 101: 2})], f"backups of 2 of the 3 machines {WROTE} 3.0 GiB"),
+        ([add_job(vmid="100,101"), back_up()], f"backups of the 2 machines {WROTE} 323.0 GiB"),
+        ([add_job(vmid="100"), back_up()], f"latest good backup of VM 100 (web) {WROTE} 100.0 GiB"),
+        ([add_job(), back_up({100: 1})], f"of VM 100 (web) (1 of the 3 machines) {WROTE} 1.0 GiB"),
+        ([add_job(storage="nas"), back_up(storage="nas")], 'to storage "nas" wrote 325'),
+        ([*NIGHTLY, add_job(id="other", schedule="20:00")], f"of the 3 machines {WROTE} 325.0 GiB"),
         ([*NIGHTLY, back_up({101: 23}, NOW - HOUR, by="user", id="101")], "wrote 125.0 GiB"),
         (
             [
@@ -95,7 +105,7 @@ def test_the_sizes_are_those_of_the_good_backups_if_later_ones_failed(run):
                 add_job(storage=""),
                 back_up(storage="", lines=["INFO: creating vzdump archive '/var/lib/vz/dump/a'"]),
             ],
-            'wrote 325.0 GiB to storage "local" on pve',
+            'to storage "local" on pve wrote 325.0 GiB',
         ),
     ],
     ids=[
@@ -298,7 +308,7 @@ def test_the_largest_archive_counts_if_the_sum_never_had_room(run):
 def test_a_templates_backup_needs_room_too(run):
     answer, _ = run(*NIGHTLY, *TOO_FULL, set_machine("qemu/101", template=1, status="stopped"))
     assert list_findings(answer) == [WARNING]
-    assert "of the 2 machines wrote 102.0 GiB" in list_sizes(answer)[0]
+    assert f"of the 2 machines {WROTE} 102.0 GiB" in list_sizes(answer)[0]
 
 
 def test_a_protecting_job_beside_another_speaks_only_of_its_own_backups(run):

@@ -17,6 +17,7 @@ from tests.support.tasks import DAY, HOUR, add_backup_job, add_task
 MINUTE = 60
 USUAL = [30] * 8
 RISE = [*USUAL, 85, 89, 95]
+EARLIER = "whereas most earlier ones took up to"
 
 
 def add_run(start_time, minutes, status="OK", **options):
@@ -50,19 +51,19 @@ def find_observation(monkeypatch):
 def test_a_rise_has_its_date_and_both_durations(find_observation):
     assert find_observation(*add_runs(RISE)) == (
         'Backups take longer on pve1: the successful tasks at the times of job "backup-nightly" '
-        "have taken about 1 h 29 min since 2026-12-15, and usually up to 30 min before. More "
-        "guests or data, a changed job, or a slower disk or network can cause this. Compare the "
-        "logs of a task from before and after."
+        "have taken about 1 h 29 min since 2026-12-15, whereas most earlier ones took up to "
+        "30 min. More guests or data, a changed job, or a slower disk or network can cause this. "
+        "Compare the logs of a task from before and after."
     )
 
 
 @pytest.mark.parametrize(
     ("durations", "expected"),
     [
-        ([10] * 5 + [20] * 3, "20 min since 2026-12-15, and usually up to 10 min"),
-        ([*USUAL, *[60] * 30], "1 h since 2026-11-18, and usually up to 30 min"),
-        ([10] * 30 + [30] * 6 + [90] * 4, "1 h 30 min since 2026-12-14, and usually up to 30 min"),
-        ([*USUAL, 200, *USUAL, 70, 70, 70], "1 h 10 min since 2026-12-15, and usually up to 30"),
+        ([10] * 5 + [20] * 3, f"20 min since 2026-12-15, {EARLIER} 10 min"),
+        ([*USUAL, *[60] * 30], f"1 h since 2026-11-18, {EARLIER} 30 min"),
+        ([10] * 30 + [30] * 6 + [90] * 4, f"1 h 30 min since 2026-12-14, {EARLIER} 30 min"),
+        ([*USUAL, 200, *USUAL, 70, 70, 70], f"1 h 10 min since 2026-12-15, {EARLIER} 30"),
         ([*RISE, None], "1 h 29 min since 2026-12-14"),
     ],
     ids=["the least", "a month ago", "the last of two", "after a full read", "one run is missing"],

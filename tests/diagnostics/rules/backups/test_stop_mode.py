@@ -3,7 +3,10 @@
 import pytest
 
 from tests.support.events import ALICE, ROOT, START, add_task_at
+from tests.support.overrides import set_response
 from tests.support.periods import replay_state
+from tests.support.rrd import build_guest_metrics, build_rrd_rows, stopped_episode
+from tests.support.scenarios import NOW
 from tests.support.stopped_vm import LONG_RUN, NO_ONBOOT, TIMEOUT, set_metrics_until
 from tests.support.tasks import HOUR, format_log_time
 
@@ -118,6 +121,18 @@ def test_a_late_stop_names_whose_shutdown_had_timed_out(ask, delay, user, initia
     assert answer.data["machines"][0]["stopped_by"] == cause
     assert f"VM 100 (web) {cause}" in answer.text
     assert ("WARNING: VM 100" in answer.text) is bool(jobs)
+
+
+def test_the_interval_of_late_stops_does_not_read_as_a_delay(ask):
+    times = range(TURN, 0, 2 * HOUR)
+    tasks = [add_task_at(at, "qmshutdown", 100, status=TIMEOUT, seconds=60) for at in times]
+    tasks += [add_task_at(at + 600, "qmstart", 100) for at in times]
+    episodes = [stopped_episode(START + at + 120, START + at + 600) for at in times]
+    metrics = build_guest_metrics({"cpu": 0.1, "maxcpu": 1, "maxmem": 1}, episodes)
+    rows = build_rrd_rows(metrics, {"timeframe": "day"}, NOW)
+    day = set_response("/nodes/pve1/qemu/100/rrddata?timeframe=day", rows)
+    text = ask(add_task_at(-20 * HOUR, "qmstart", 100), *tasks, day, **LOOKUP).text
+    assert f"went off after a shutdown by {ALICE} had timed out 3 times, every 2 h." in text
 
 
 def test_roots_shutdown_after_the_vms_turn_is_an_event_and_the_step_is_none(ask):
