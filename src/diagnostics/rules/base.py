@@ -67,7 +67,7 @@ class Trait(Enum):
     DESCRIBES_LOAD = auto()  # its remarks go under "Load"
     DESCRIBES_BACKUPS = auto()  # its good news goes under "Backups", and its remarks under "Notes"
     DESCRIBES_CRASHES = auto()  # the overview of a period shows those in the period
-    READS_PAST_USAGE = auto()  # the overview of a period does not run the rule
+    OBSERVES_PAST = auto()  # the overview of a period does not run the rule
 
 
 class RuleContext:

@@ -447,12 +447,12 @@ def collect_labels_for_unchecked_problem(problem, rule):
 
 
 def test_every_rule_is_triggered_by_at_least_one_scenario(monkeypatch):
-    """A rise in past usage is exempt: its absence promises nothing, so a failure is no gap."""
+    """Observations of the past are exempt: they are no problems, and have their own tests."""
     covered = []
     for problems in SCENARIOS.values():
         ProblemClusterReplay(problems).start(monkeypatch)
         covered += find_reporting_rules(problems)
-    rules = [rule for rule in ALL_RULES if rule.trait is not Trait.READS_PAST_USAGE]
+    rules = [rule for rule in ALL_RULES if rule.trait is not Trait.OBSERVES_PAST]
     assert not [rule.subject for rule in rules if rule not in covered]
 
 

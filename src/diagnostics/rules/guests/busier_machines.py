@@ -70,6 +70,9 @@ def _explain_rise(history: TaskHistory, machine: Machine, rise: CpuRise) -> str:
 
 RULES = (
     Rule(
-        "changes in CPU usage", Topic.CLUSTER, check_busier_machines, trait=Trait.READS_PAST_USAGE
+        "changes in CPU usage",
+        Topic.CLUSTER,
+        check_busier_machines,
+        trait=Trait.OBSERVES_PAST,
     ),
 )

@@ -231,5 +231,5 @@ def check_apt_runs(context: RuleContext) -> Iterator[Finding]:
 
 RULES = (
     Rule("updates", Topic.CLUSTER, check_updates, (PACKAGES, NODE_STATUS)),
-    Rule(APT_GAP_LABEL, Topic.CLUSTER, check_apt_runs, (NODE_STATUS,), Trait.READS_PAST_USAGE),
+    Rule(APT_GAP_LABEL, Topic.CLUSTER, check_apt_runs, (NODE_STATUS,), Trait.OBSERVES_PAST),
 )
