@@ -23,10 +23,10 @@ def fetch_retention(reader: ClusterReader, job: BackupJobRow) -> Retention:
 
 
 def probe_limited_without_pruning(reader: ClusterReader, job: BackupJobRow) -> bool:
-    """Whether a job has remove=0 and counts. It fails once a guest has that many backups."""
+    """Whether a job has remove=0 and may have counts. At that many backups, it fails."""
     if parse_bool(job["remove"]):
         return False
-    return removes_backups(_parse_retention(job) or _fetch_storage_retention(reader, job))
+    return (_parse_retention(job) or _fetch_storage_retention(reader, job)) != KEEP_ALL
 
 
 def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[BackupJobRow]) -> bool:

@@ -10,12 +10,15 @@ Known limits:
 
 - No conflict is found for the loss of backups within a day, for a rare job's finer counts other
   than a lone Keep Last, or for Keep Weekly 1 beside a job that prunes nothing.
+- Neither is one found for some losses of over half: with Keep Hourly on a schedule for a part of
+  the day, or if two jobs of similar intervals, such as nights and workdays, have only Keep Last.
 - Two storages on one path count as different targets. A job that names no storage is compared only
   with other such jobs, by their own retentions.
 - A guest that the token cannot see links no jobs.
 """
 
 import math
+import re
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
@@ -26,9 +29,10 @@ from typing import NamedTuple
 from ...models import Machine
 from ...text.times import DAY, HOUR, WEEK
 from ...transport.reader import ClusterReader
-from ..tasks.backup_targets import Target
+from ..tasks.backup_targets import LOCAL_AS_DEFAULT, Target
 from .backups import BackupJob, BackupJobRow, build_schedule_endpoints, job_includes_machine
 from .retention import (
+    KEEP_ALL,
     Retention,
     fetch_retention,
     parse_job_retention,
@@ -67,19 +71,23 @@ class RetentionConflict(NamedTuple):
     Attributes:
         machines: The selected machines that have a conflict.
         jobs: The jobs of all linked groups, beginning with those of `machines`.
-        advice: The new retention of each job that must change.
+        advice: The new retention of each job that must change. Empty if the request for a schedule
+            has failed, because all jobs could then get an hourly job's count.
+        uncompared: The jobs that may prune the same backups, for which nothing can be advised.
     """
 
     machines: list[Machine]
     jobs: list[BackupJob]
     advice: dict[BackupJob, Retention]
+    uncompared: list[BackupJob]
 
 
 def fetch_retention_conflicts(
     reader: ClusterReader, jobs: list[BackupJob], all_machines: list[Machine]
 ) -> list[RetentionConflict]:
     """Return the conflicts of the jobs' `machines`. The advice covers `all_machines`."""
-    machines_by_group = _group_machines({job: job.machines for job in jobs if job.enabled})
+    jobs = [job for job in jobs if job.enabled and not _has_expired(job.row)]
+    machines_by_group = _group_machines({job: job.machines for job in jobs})
     policies = _fetch_policies(reader, machines_by_group)
     conflicting = {
         group: machines
@@ -93,7 +101,7 @@ def fetch_retention_conflicts(
         {
             job: [machine for machine in all_machines if job_includes_machine(job.row, machine)]
             for job in jobs
-            if job.enabled and job.target in targets
+            if job.target in targets
         }
     )
     policies = _fetch_policies(reader, all_groups)
@@ -103,8 +111,40 @@ def fetch_retention_conflicts(
             machines = [*conflicting[group] for group in groups]
             machines.sort(key=lambda machine: machine.vm_id)
             linked_jobs = _list_jobs(groups + linked)
-            conflicts.append(RetentionConflict(machines, linked_jobs, _advise(linked, policies)))
+            has_gap = any(_probe_schedule_failed(reader, job.row) for job in linked_jobs)
+            advice = {} if has_gap else _advise(linked, policies)
+            uncompared = _fetch_uncompared_jobs(reader, jobs, linked_jobs)
+            conflicts.append(RetentionConflict(machines, linked_jobs, advice, uncompared))
     return conflicts
+
+
+def _has_expired(job: BackupJobRow) -> bool:
+    """A job in vzdump.cron has no next run either, but its schedule cannot have a date."""
+    return not job.get("next-run") and bool(re.search(r"\d-\d", str(job.get("schedule"))))
+
+
+def _probe_schedule_failed(reader: ClusterReader, job: BackupJobRow) -> bool:
+    endpoints = build_schedule_endpoints(job)
+    return bool(endpoints) and all(map(reader.fetch_error, endpoints))
+
+
+def _fetch_uncompared_jobs(
+    reader: ClusterReader, jobs: list[BackupJob], linked: list[BackupJob]
+) -> list[BackupJob]:
+    """Return the jobs whose retention, guests or storage are unknown, and could link them."""
+    target = linked[0].target
+    are_pools_hidden = reader.probe_lacks_privilege("/pool", "Pool.Audit")
+    linked_jobs = set(linked)
+
+    def probe_uncompared(job: BackupJob) -> bool:
+        if job in linked_jobs:
+            return not fetch_retention(reader, job.row)
+        has_hidden_guests = job.target == target and are_pools_hidden and bool(job.row.get("pool"))
+        may_have_same_target = {job.target, target} == set(LOCAL_AS_DEFAULT)
+        may_share_backups = has_hidden_guests or may_have_same_target
+        return may_share_backups and fetch_retention(reader, job.row) != KEEP_ALL
+
+    return list(filter(probe_uncompared, jobs))
 
 
 def _group_machines(machines_by_job: dict[BackupJob, list[Machine]]) -> dict[Group, list[Machine]]:
@@ -142,7 +182,11 @@ def _fetch_policy(reader: ClusterReader, job: BackupJobRow) -> Policy:
 def _compute_interval(runs: list[int]) -> int:
     """Average over whole weeks if possible, so that neither weekends nor a clock change matter."""
     if whole_weeks := (runs[-1] - runs[0]) // WEEK * WEEK:
-        return whole_weeks // bisect_left(runs, runs[0] + whole_weeks - HOUR)
+        end = runs[0] + whole_weeks
+        return whole_weeks // bisect_left(runs, end if end in runs else end - HOUR)
+    runs_per_day = len({run % DAY for run in runs})
+    if runs_per_day < len(runs):  # the shortest gap would ignore the nights of an office's schedule
+        return DAY // runs_per_day
     return min(later - earlier for earlier, later in pairwise(runs))
 
 

@@ -2,14 +2,16 @@
 
 import os
 import random
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from zoneinfo import ZoneInfo
 
 import pytest
 
 from tests.support.backup_nights import call_this_morning
+from tests.support.overrides import set_response
 from tests.support.pruning import (
+    LISTED_RUNS,
     SCHEDULES,
     START,
     Job,
@@ -20,6 +22,7 @@ from tests.support.pruning import (
     prune,
     simulate,
 )
+from tests.support.tasks import HOUR, SCHEDULE_PATH
 
 SEEDS = int(os.environ.get("RETENTION_SEEDS", "8"))
 GUESTS = (100, 101, 200)
@@ -173,6 +176,18 @@ def test_the_limit_does_not_depend_on_a_clock_change(call, month, kept, is_confl
     jobs = Job("nightly", {"last": kept}), Job("nightly", {"daily": 14, "weekly": 2})
     start = datetime(2026, month, 3, tzinfo=ZoneInfo("Europe/Paris"))
     assert bool(list_warnings(call(*add_jobs(*jobs, start=start)))) is is_conflict
+
+
+@pytest.mark.parametrize(("minutes", "last", "days"), [(30, 200, 11), (60, 110, 16)])
+@pytest.mark.parametrize("hours", [0, 10, 4 * 24 + 15], ids=["Monday", "at 10:00", "Friday"])
+def test_an_office_schedule_is_judged_by_its_days_at_any_hour(call, hours, minutes, last, days):
+    first = int(START.timestamp()) + hours * HOUR
+    times = (datetime.fromtimestamp(first + n * minutes * 60, UTC) for n in range(500))
+    in_office = (time for time in times if time.weekday() < 5 and 8 <= time.hour < 18)
+    runs = [{"timestamp": int(time.timestamp())} for time in in_office]
+    jobs = add_jobs(Job("hourly", {"last": last}), Job("nightly", {"daily": 3}))
+    answer = call(*jobs, set_response(SCHEDULE_PATH.format("hourly-0"), runs[:LISTED_RUNS]))
+    assert parse_advice(answer)["1"] == {"daily": days}
 
 
 def generate_jobs(generator):

@@ -31,6 +31,7 @@ EXPLANATION = (
     "A job counts and prunes all of a machine's backups there, whichever job made them, except "
     "those marked Protected."
 )
+CHANGE_ALL_ADVICE = "Shared machines link these jobs, so changing only some can delete more."
 
 type JobNames = dict[BackupJob, str]
 
@@ -41,18 +42,17 @@ def check_pruned_backups(
     name_counts = Counter(map(get_job_name, reader.fetch_list(BACKUP_JOBS)))
     for conflict in conflicts:
         jobs = conflict.jobs
-        names = {job: _format_unique_name(job, name_counts) for job in jobs}
-        omitted = len(jobs[MAX_DESCRIBED_JOBS:])
+        names = {job: _format_unique_name(job, name_counts) for job in jobs + conflict.uncompared}
         text = join_present(
             f"One backup job is set to delete backups of {format_names_or_count(conflict.machines)}"
             f" from {format_target(jobs[0].target)} that another job would keep if it ran alone.",
             "Older backups may be gone already.",
-            *(_explain_job(reader, job, names[job]) for job in jobs[:MAX_DESCRIBED_JOBS]),
-            omitted and f"Not described: {pluralize(omitted, 'more job')}.",
+            *_explain_jobs(reader, jobs, names),
             EXPLANATION,
             "To fix this, first mark any backup that must stay as Protected.",
+            _describe_uncompared_jobs(conflict.uncompared, names),
             _format_advice(conflict, names),
-            *_explain_jobs_without_pruning(reader, names),
+            *_explain_jobs_without_pruning(reader, jobs, names),
             separator=" ",
         )
         yield Finding(Severity.WARNING, text, may_be_cut=False)
@@ -67,24 +67,47 @@ def _format_all_jobs(jobs: list[BackupJob], names: JobNames) -> str:
     return f"{inflect(jobs, 'job', 'jobs')} {join_with_and([names[job] for job in jobs])}"
 
 
-def _explain_job(reader: ClusterReader, job: BackupJob, name: str) -> str:
-    schedule = format_schedule(job.row) or "no schedule"
-    protection = " and protected backups" if protects_backups(job.row) else ""
-    return f"Job {name}, with {schedule}{protection}, {explain_setting(reader, job.row)}."
+def _explain_jobs(reader: ClusterReader, jobs: list[BackupJob], names: JobNames) -> Iterator[str]:
+    """Describe the jobs' settings, beginning with one job for each retention."""
+    groups = group_by(jobs, lambda job: fetch_retention(reader, job.row)).values()
+    ordered = list(dict.fromkeys([group[0] for group in groups] + jobs))
+    for job in ordered[:MAX_DESCRIBED_JOBS]:
+        schedule = format_schedule(job.row) or "no schedule"
+        setting = explain_setting(reader, job.row)
+        if protects_backups(job.row):
+            setting = f"protects its own backups, and for the others {setting}"
+        yield f"Job {names[job]}, with {schedule}, {setting}."
+    if omitted := ordered[MAX_DESCRIBED_JOBS:]:
+        yield f"Not described: {pluralize(len(omitted), 'more job')}."
+
+
+def _describe_uncompared_jobs(jobs: list[BackupJob], names: JobNames) -> str:
+    if not jobs:
+        return ""
+    return (
+        f"Also check {_format_all_jobs(jobs, names)}, which could not be compared. Any job that "
+        "prunes the same backups needs its counts raised too, or the change can delete more."
+    )
 
 
 def _format_advice(conflict: RetentionConflict, names: JobNames) -> str:
+    if not conflict.advice:
+        return "Then ask again for the counts, because a job's schedule could not be read."
+    has_protected = any(protects_backups(job.row) for job in conflict.jobs)
+    noun = "unprotected backup" if has_protected else "backup"
     advised = [job for job in conflict.jobs if job in conflict.advice]
+    jobs_by_retention = group_by(advised, conflict.advice.__getitem__)
+    is_for_all = len(jobs_by_retention) == 1 and len(advised) == len(names) <= MAX_DESCRIBED_JOBS
     steps = []
-    for retention, jobs in group_by(advised, conflict.advice.__getitem__).items():
-        is_all_described = jobs == conflict.jobs and len(jobs) <= MAX_DESCRIBED_JOBS
-        subject = "each of these jobs" if is_all_described else _format_all_jobs(jobs, names)
-        total = pluralize(sum(retention.values()), "backup")
+    for retention, jobs in jobs_by_retention.items():
+        subject = "each of these jobs" if is_for_all else _format_all_jobs(jobs, names)
+        total = pluralize(sum(retention.values()), noun)
         steps.append(
             f"of {subject} to {_format_options(retention)} (which keeps up to {total} of each of "
             f"{inflect(jobs, 'its', 'their')} machines)"
         )
-    return f"Then, if there is room, set the retention {', and that '.join(steps)}."
+    advice = f"Then, if there is room, set the retention {', and that '.join(steps)}."
+    return advice if is_for_all or len(advised) == 1 else f"{advice} {CHANGE_ALL_ADVICE}"
 
 
 def _format_options(retention: Retention) -> str:
@@ -92,8 +115,10 @@ def _format_options(retention: Retention) -> str:
     return join_with_and([f"Keep {option.title()} {count}" for option, count in retention.items()])
 
 
-def _explain_jobs_without_pruning(reader: ClusterReader, names: JobNames) -> Iterator[str]:
-    unprotected = [job for job in names if not protects_backups(job.row)]
+def _explain_jobs_without_pruning(
+    reader: ClusterReader, jobs: list[BackupJob], names: JobNames
+) -> Iterator[str]:
+    unprotected = [job for job in jobs if not protects_backups(job.row)]
     if limited := [job for job in unprotected if probe_limited_without_pruning(reader, job.row)]:
         yield (
             f'Also tick "Keep all backups" in {_format_all_jobs(limited, names)}: with remove=0, '

@@ -70,7 +70,9 @@ def test_a_job_that_protects_its_backups_is_given_no_retention(call):
     assert "protects its backups from pruning." in good_news
     assert "monthly 12" not in good_news
     # It still prunes the other job's backups.
-    assert '"21:00" and protected backups, keeps monthly 12.' in data["attention"][0]
+    warning = data["attention"][0]
+    assert "protects its own backups, and for the others keeps monthly 12." in warning
+    assert "keeps up to 15 unprotected backups" in warning
 
 
 @pytest.mark.parametrize(("setting", "is_pruned"), [("keep-last=3", True), ("keep-all=1", False)])

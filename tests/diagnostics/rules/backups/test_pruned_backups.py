@@ -13,6 +13,10 @@ from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job
 NIGHTLY = {"schedule": "21:00"}
 WEEKLY = {"schedule": "thu 21:00", "every": 7 * DAY}
 HOURLY = {"schedule": "hourly", "every": HOUR}
+UNCOMPARED = (
+    'Also check job "C", which could not be compared. Any job that prunes the same backups needs '
+    "its counts raised too, or the change can delete more."
+)
 
 
 def keep(**counts):
@@ -65,7 +69,8 @@ def test_jobs_with_different_advice_are_named(find_warnings):
     assert warning.endswith(
         'set the retention of job "A" to Keep Last 7 and Keep Daily 7 (which keeps up to 14 '
         'backups of each of its machines), and that of job "B" to Keep Last 24 and Keep Daily 7 '
-        "(which keeps up to 31 backups of each of its machines)."
+        "(which keeps up to 31 backups of each of its machines). Shared machines link these jobs, "
+        "so changing only some can delete more."
     )
 
 
@@ -141,6 +146,7 @@ QUIET_STATES = {
         {"node": "pve1", "vmid": "100,300"}, {"node": "pve2", "vmid": "100,300"}
     ),
     "other guests": add_jobs({}, {"vmid": "101"}),
+    "B's date has passed": add_jobs({}, {"schedule": "2025-12-24 03:00", "next-run": 0}),
     "B is disabled": add_jobs({}, {"enabled": 0}),
     "A protects its backups": add_jobs({"protected": 1}),
     "B counts only A's backups": add_jobs(WEEKLY | keep(last=4), keep(last=7) | {"protected": 1}),
@@ -183,6 +189,7 @@ def test_a_job_that_prunes_nothing_gets_no_counts_but_still_loses_backups(call, 
     [
         (keep(last=3), "keep-all=1", True, True),
         (keep(), "keep-last=3", True, True),
+        (keep(), "", True, True),
         (keep(), "keep-all=1", False, True),
         (keep(all=1), "keep-last=3", False, True),
         (keep(last=3) | {"protected": 1}, "keep-all=1", False, False),
@@ -208,6 +215,39 @@ def test_a_job_whose_retention_is_unknown_is_described_but_gets_no_counts(call, 
     answer = call(*add_jobs(), add_job("C"), set_response("/storage", storages))
     assert f'Job "C", with schedule "21:00", {setting}' in answer.text
     assert parse_advice(answer).keys() == {"A", "B"}
+    assert f"as Protected. {UNCOMPARED} Then," in answer.text
+
+
+ON_LOCAL = add_jobs({"storage": "local"}, {"storage": "local"})
+NO_POOLS = (
+    set_response("/access/permissions", {"/": {"Sys.Audit": 1}, "/vms": {"VM.Audit": 1}}),
+    *(set_resource(f"qemu/{vm_id}", pool="") for vm_id in (100, 200)),
+)
+
+
+@pytest.mark.parametrize(
+    ("overrides", "is_named"),
+    [
+        ((*ON_LOCAL, add_job("C", **keep(last=9), storage="")), True),
+        ((*ON_LOCAL, add_job("C", **keep(all=1), storage="")), False),
+        ((*add_jobs(), add_job("C", **keep(last=9), storage="")), False),
+        ((*add_jobs(), add_job("C", **keep(last=9), pool="prod"), *NO_POOLS), True),
+        ((*add_jobs(), add_job("C", **keep(last=9), pool="prod", storage="usb"), *NO_POOLS), False),
+    ],
+    ids=["default storage", "without pruning", "not local", "hidden pool", "on another storage"],
+)
+def test_a_job_that_may_share_the_backups_unseen_must_be_checked_first(call, overrides, is_named):
+    answer = call(*overrides)
+    assert parse_advice(answer).keys() == {"A", "B"}
+    assert (UNCOMPARED in answer.text) is is_named
+    assert ("each of these jobs" in answer.text) is not is_named
+
+
+def test_no_counts_are_advised_while_a_schedule_cannot_be_read(find_warnings):
+    hourly = add_job("C", **HOURLY | keep(last=168))
+    failure = set_response(SCHEDULE_PATH.format("hourly"), status=500)
+    (warning,) = find_warnings(*add_jobs(), hourly, failure)
+    assert warning.endswith("ask again for the counts, because a job's schedule could not be read.")
 
 
 def test_each_target_gets_its_own_warning(find_warnings):
@@ -225,6 +265,7 @@ def test_six_jobs_are_described_but_the_advice_names_all_however_long_it_gets(ca
     (warning,) = list_warnings(answer)
     assert warning in answer.text
     assert warning.count(", with schedule ") == 6
+    assert 'Job "A", with schedule "21:00", keeps daily 30.' in warning
     assert "Not described: 55 more jobs." in warning
 
 
