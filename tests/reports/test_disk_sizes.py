@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.events import add_rrd_gap
 from tests.support.overrides import set_response
 
 GIB = 1 << 30
@@ -75,4 +76,12 @@ def test_a_long_list_has_no_sizes(ask, monkeypatch, limit, is_shown):
     answer = ask(tool="list_machines", details=True)
     assert len(answer.data["machines"]) == 21
     assert ("Configured disk size" in answer.text) is is_shown
+    assert bool(find_sizes(answer, 100)) is is_shown
+
+
+@pytest.mark.parametrize(("limit", "is_shown"), [(21, True), (20, False)])
+def test_the_structured_rows_of_a_long_period_have_no_sizes(ask, monkeypatch, limit, is_shown):
+    monkeypatch.setattr("src.app.rendering.structured.MAX_MACHINES_WITH_ALL_PEAK_TIMES", limit)
+    usage = add_rrd_gap("pve1/qemu/100", 0, 0, {})
+    answer = ask(usage, tool="list_machines", details=True, since="12h")
     assert bool(find_sizes(answer, 100)) is is_shown

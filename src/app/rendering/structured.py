@@ -21,6 +21,8 @@ def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
             row.pop(key, None)
     if machine.usage:
         row["usage"] = _to_usage_row(machine.usage, list_length)
+        if list_length > MAX_MACHINES_WITH_ALL_PEAK_TIMES:
+            row.pop("configured_disk_sizes", None)  # they would displace rows
     return row
 
 

@@ -13,6 +13,7 @@ Known limits:
 
 import re
 from collections.abc import Collection
+from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 from typing import NamedTuple
@@ -22,10 +23,10 @@ from ...text.period import Span
 from ...text.sanitize import sanitize
 from ...text.times import DAY
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.endpoints import VERSION
+from ...transport.endpoints import NODE_STATUS, VERSION
 from ...transport.errors import is_timeout
 from ...transport.gaps import NO_RESPONSE
-from ...transport.reader import GRACE_TIMEOUT, OPTIONAL_NODE_STATUS, ClusterReader
+from ...transport.reader import GRACE_TIMEOUT, ClusterReader
 from ...transport.values import Row, parse_bool, parse_int, parse_rows, parse_version
 
 APT_GAP_LABEL = "package upgrades"
@@ -38,6 +39,8 @@ MAIN_PACKAGE = re.compile(
 )
 MAX_OTHER_CHANGES = 3  # that are named for a run without main packages
 MAX_NAME_CHARS = 60
+# With the usual timeout, because the first request for a path sets that of the whole call.
+STATUS = replace(NODE_STATUS, gap_label=NO_GAP)
 
 
 class AptResult(Enum):
@@ -91,7 +94,7 @@ class AptRun(NamedTuple):
 
 def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) -> list[AptRun]:
     """Return the runs within a span, oldest first, except successes that changed nothing."""
-    reader.prefetch(OPTIONAL_NODE_STATUS, nodes=nodes)
+    reader.prefetch(STATUS, nodes=nodes)
     fetch = partial(_fetch_node_runs, reader, max(0, int(span.start) - MAX_RUN_DURATION))
     workers = {node: reader.api.submit(fetch, node) for node in nodes}
     results = {node: worker.result() for node, worker in workers.items()}
@@ -113,7 +116,7 @@ def _fetch_node_runs(
     reader: ClusterReader, since: int, node: str
 ) -> list[AptRun] | ProxmoxError | str:
     """Return a node's runs, or the reason why they cannot be read."""
-    if error := reader.fetch_error(OPTIONAL_NODE_STATUS, node):
+    if error := reader.fetch_error(STATUS, node):
         return error
     serving_node = reader.fetch_serving_node()
     if serving_node and () < _fetch_version(reader, serving_node) < FIRST_VERSION:
@@ -128,7 +131,7 @@ def _fetch_node_runs(
 
 def _probe_any_node_has_history(reader: ClusterReader) -> bool:
     """Judge by the node that we connect to, and those whose status the call has requested."""
-    nodes = [node for node in reader.online if reader.has_requested(OPTIONAL_NODE_STATUS, node)]
+    nodes = [node for node in reader.online if reader.has_requested(STATUS, node)]
     nodes += filter(None, [reader.fetch_serving_node()])
     newest = max((_fetch_version(reader, node) for node in nodes), default=())
     # Without Sys.Audit, the token sees no node's status.
@@ -137,7 +140,7 @@ def _probe_any_node_has_history(reader: ClusterReader) -> bool:
 
 def _fetch_version(reader: ClusterReader, node: str) -> tuple[int, ...]:
     """Return the version of a node's pve-manager, or () if it is unknown."""
-    return parse_version(reader.fetch_dict(OPTIONAL_NODE_STATUS, node).get("pveversion"))[:3]
+    return parse_version(reader.fetch_dict(STATUS, node).get("pveversion"))[:3]
 
 
 def _parse_runs(node: str, data: object) -> list[AptRun]:
@@ -145,7 +148,7 @@ def _parse_runs(node: str, data: object) -> list[AptRun]:
     return [
         AptRun(
             node,
-            parse_int(row.get("start-time")) or 0,
+            start_time,
             parse_int(row.get("end-time")) or 0,
             _parse_result(row),
             len(packages := parse_rows(row.get("packages"))),
@@ -153,6 +156,7 @@ def _parse_runs(node: str, data: object) -> list[AptRun]:
             is_last=index == 0,
         )
         for index, row in enumerate(parse_rows(data))
+        if (start_time := parse_int(row.get("start-time")))
     ]
 
 

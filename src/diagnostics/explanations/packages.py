@@ -4,7 +4,6 @@ APT's runs are sentences, and no events of the timeline, whose notes on an empty
 A repair leaves no record, so a failed run is only a fact, and no problem.
 """
 
-import math
 from collections.abc import Collection
 
 from ...cluster.nodes.apt_history import AptResult, AptRun, PackageChange, fetch_apt_runs
@@ -35,6 +34,8 @@ REMARK_BY_ACTION = {  # nouns, which are also true of a plan
     "downgrade": "(downgrade)",
     **dict.fromkeys(("remove", "purge", "disappear"), "(removal)"),
 }
+ABORTED_RESULTS = (AptResult.FAILED, AptResult.INTERRUPTED)
+WAIT_ADVICE = "Do not reboot the node while APT is running."
 AUDIT_ADVICE = "Run dpkg --audit there to see whether any package is incomplete now."
 MORE_RUNS_HINT = (
     "A short period (since and until) can show more, and pvenode apt history lists all of a "
@@ -46,7 +47,7 @@ def describe_incomplete_packages(node: str, names: list[str]) -> str:
     """dpkg skips a half-installed package without an error, and apt upgrade is unsafe here."""
     return (
         f"Not completely installed on {node}: {join_truncated(names)}. Do not reboot the node "
-        "until its upgrade has finished, and dpkg --audit there lists no incomplete package. If no "
+        "until its upgrade has finished and dpkg --audit there lists no incomplete package. If no "
         "upgrade is running, run dpkg --configure -a, and then apt dist-upgrade."
     )
 
@@ -76,11 +77,15 @@ def explain_apt_runs_of_period(
 def explain_unresolved_apt_run(reader: ClusterReader, node: str) -> list[str]:
     """Describe a node's last run of the last two weeks, unless it has succeeded."""
     runs = [run for run in _fetch_recent_runs(reader, [node]) if run.is_unresolved]
-    return [_describe_runs(runs, reader.fetch_time_formatter())] if runs else []
+    if not runs:
+        return []
+    text = _describe_runs(runs, reader.fetch_time_formatter())
+    return [text if runs[0].result in ABORTED_RESULTS else f"{text} {WAIT_ADVICE}"]
 
 
 def _fetch_recent_runs(reader: ClusterReader, nodes: Collection[str]) -> list[AptRun]:
-    return fetch_apt_runs(reader, nodes, Span(reader.now - RECENT_DAYS * DAY, math.inf))
+    end = reader.now + DAY  # a node's clock or time zone can be wrong
+    return fetch_apt_runs(reader, nodes, Span(reader.now - RECENT_DAYS * DAY, end))
 
 
 def _is_notable(run: AptRun) -> bool:
@@ -116,7 +121,7 @@ def _describe_runs(runs: list[AptRun], times: TimeFormatter) -> str:
     return join_present(
         f"APT started{count} {where_and_when}, and {OUTCOME_BY_RESULT[result]}.",
         names and f"Its plan included {names}.",
-        result in (AptResult.FAILED, AptResult.INTERRUPTED) and AUDIT_ADVICE,
+        result in ABORTED_RESULTS and AUDIT_ADVICE,
         separator=" ",
     )
 

@@ -8,7 +8,7 @@ neither is one whose last shutdown was short because it was killed after a short
 from typing import NamedTuple
 
 from ...cluster.guests.config import GuestConfig
-from ...cluster.history.lifetimes import SHUTDOWN_TYPES, list_own_tasks
+from ...cluster.history.lifetimes import SHUTDOWN_TYPES, START_TYPES, STOP_TYPES, list_own_tasks
 from ...cluster.tasks.task import Task, had_no_effect
 from ...cluster.tasks.task_lists import TaskHistory
 from ...diagnostics.explanations.kills import HA_SHUTDOWN_TIMEOUT, NODE_SHUTDOWN_TIMEOUT
@@ -19,6 +19,7 @@ from ...text.times import TimeFormatter
 from .situation import Reboot
 
 TYPES_WITH_SHUTDOWN = (*SHUTDOWN_TYPES, "qmreboot", "vzreboot")
+MAX_KILL_SECONDS = 15  # after the timeout, Proxmox waits 10 s for SIGTERM to work
 
 
 class SlowShutdown(NamedTuple):
@@ -58,21 +59,37 @@ def _get_limit(machine: Machine, config: GuestConfig | None) -> int | None:
         return None
     if machine.managed:
         return HA_SHUTDOWN_TIMEOUT if machine.type == "qemu" else None
+    if machine.type == "lxc" and config.shutdown_timeout == 0:
+        return None  # lxc-stop then kills nothing, and Proxmox waits without a limit
     return NODE_SHUTDOWN_TIMEOUT if config.shutdown_timeout is None else config.shutdown_timeout
 
 
 def _find_slow_task(history: TaskHistory, machine: Machine, limit: int) -> Task | None:
     """Return the last task that reached the limit, unless a later one has succeeded within it."""
-    for task in reversed(list_own_tasks(history, machine)):
-        is_shutdown = task.type in TYPES_WITH_SHUTDOWN and task.guest_type == machine.type
-        if not is_shutdown or task.is_running or had_no_effect(task.status):
-            continue
+    for task in reversed(_list_shutdowns(history, machine)):
         if _compute_duration(task) < limit:
             if task.succeeded:
                 return None
         elif task.type != "vzreboot":  # it includes a start
             return task
     return None
+
+
+def _list_shutdowns(history: TaskHistory, machine: Machine) -> list[Task]:
+    """Return the finished tasks that asked a machine to shut down while it ran, oldest first."""
+    shutdowns = []
+    off_since = 0
+    for task in list_own_tasks(history, machine):
+        if task.type in START_TYPES:
+            off_since = 0
+        is_shutdown = task.type in TYPES_WITH_SHUTDOWN and task.guest_type == machine.type
+        # A second request finds the VM off, perhaps after a wait for the lock, and ends with OK.
+        was_off = off_since and task.end_time <= max(task.start_time, off_since) + 1
+        if is_shutdown and not (task.is_running or had_no_effect(task.status) or was_off):
+            shutdowns.append(task)
+        if task.type in STOP_TYPES and task.succeeded:
+            off_since = task.end_time
+    return shutdowns
 
 
 def _compute_duration(task: Task) -> int:
@@ -82,8 +99,13 @@ def _compute_duration(task: Task) -> int:
 
 def _describe_shutdown(shutdown: SlowShutdown, times: TimeFormatter) -> str:
     machine, limit, task = shutdown
-    return (
+    duration = _compute_duration(task)
+    text = (
         f"{machine.short} would get {format_duration(limit)} to shut down, but its {task.label} "
         f"task {times.format_moment(task.start_time)} {'failed after' if task.failed else 'took'} "
-        f"{format_duration(_compute_duration(task))}"
+        f"{format_duration(duration)}"
     )
+    # A shutdown that kills its guest ends with OK too. Such a guest may never shut down.
+    if task.type in SHUTDOWN_TYPES and task.succeeded and duration <= limit + MAX_KILL_SECONDS:
+        text += ", and may have ended in a forced stop"
+    return text

@@ -13,6 +13,7 @@ from tests.support.apt_runs import (
     PASSWORD,
     add_run,
     build_change,
+    build_run,
     set_versions,
 )
 from tests.support.events import add_task_at, forget_tasks_before
@@ -74,6 +75,8 @@ def test_a_run_names_its_main_packages(list_runs):
 @pytest.mark.parametrize("call", ["recent", "reboot", "lookup"])
 def test_a_run_that_has_not_succeeded_has_only_a_plan(list_runs, call, status, outcome, advice):
     (line,) = list_runs(add_run(7 * HOUR, "proxmox-kernel-7.0", status=status), **CALLS[call])
+    if call == "reboot" and not advice:
+        advice = " Do not reboot the node while APT is running."
     assert line == (
         f"APT started on pve1 at 12:03 (7 h ago), and {outcome}. Its plan included "
         f"proxmox-kernel-7.0 1.0 to 1.1.{advice}"
@@ -262,6 +265,20 @@ def test_the_request_begins_a_day_before_the_period_and_has_no_end(ask, monkeypa
     ask(NEWER_CLUSTER, **PERIOD_CALLS["node"])
     (url,) = (url for url in urls if "/apt/history" in url)
     assert url.endswith(f"/apt/history?since={NOW - 9 * HOUR - DAY}")
+
+
+def test_a_slow_status_does_not_cost_a_lookup_the_runs_of_a_former_node(list_runs):
+    migration = add_task_at(-2 * HOUR, "qmigrate", 100, node="pve2")
+    slow = delay_response("/nodes/pve2/status", 4)
+    run = add_run(7 * HOUR, "htop", node="pve2")
+    assert list_runs(run, migration, slow, **PERIOD_CALLS["lookup"])
+
+
+@pytest.mark.parametrize("start", [None, 10**15])
+def test_a_run_without_a_plausible_start_hides_no_other(list_runs, start):
+    row = build_run(NOW, "ceph", status="failed") | {"start-time": start}
+    (line,) = list_runs(set_response(HISTORY_PATH.format("pve2"), [row]), add_run(HOUR, "ceph"))
+    assert " on pve1 " in line
 
 
 @pytest.mark.parametrize("call", CALLS)

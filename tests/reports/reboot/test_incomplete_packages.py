@@ -13,7 +13,7 @@ VERSIONS_PATH = "/nodes/pve1/apt/versions"
 REBOOT_ADVICE = {"tool": "list_machines", "node": "pve1"}
 WARNING = (
     "WARNING: Not completely installed on pve1: {}. Do not reboot the node until its upgrade has "
-    "finished, and dpkg --audit there lists no incomplete package. If no upgrade is running, run "
+    "finished and dpkg --audit there lists no incomplete package. If no upgrade is running, run "
     "dpkg --configure -a, and then apt dist-upgrade."
 )
 

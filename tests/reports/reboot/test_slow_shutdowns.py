@@ -58,7 +58,15 @@ def test_that_needs_no_request(list_risks, monkeypatch):
 
 
 NAMED = {
-    "exactly at the limit": ([add_shutdown(180)], "3 min", "took 3 min"),
+    "exactly at the limit": ([add_shutdown(180)], "3 min", "took 3 min, and may have ended in a"),
+    "as long as a kill": ([add_shutdown(195)], "3 min", "15 s, and may have ended in a"),
+    "longer than a kill": ([add_shutdown(196)], "3 min", "took 3 min 16 s. Ask"),
+    "a second request when it was off": ([SLOW, add_shutdown(0, days_ago=8)], "3 min", "5 min"),
+    "a second request that waited": (
+        [SLOW, add_task_at(-9 * DAY + 292, "qmshutdown", 100, seconds=9)],
+        "3 min",
+        "took 5 min",
+    ),
     "a shorter down=": ([add_shutdown(45), set_startup("order=1,down=30")], "30 s", "took 45 s"),
     "down=0": ([add_shutdown(5), set_startup("down=0")], "0 s", "took 5 s"),
     "HA ignores down=": ([SLOW, UNDER_HA, set_startup("down=900")], "1 min", "took 5 min"),
@@ -101,6 +109,15 @@ QUIET = {
     "a container's quick reboot since": [
         add_shutdown(200, "vzshutdown", 9, 200),
         add_shutdown(20, "vzreboot", 2, 200),
+    ],
+    "an instant shutdown after a start": [
+        SLOW,
+        add_task_at(-8 * DAY, "qmstart", 100),
+        add_shutdown(1, days_ago=2),
+    ],
+    "a container with down=0": [
+        add_shutdown(300, "vzshutdown", vm_id=200),
+        set_startup("down=0", "lxc/200"),
     ],
     "a container's long reboot": [add_shutdown(400, "vzreboot", vm_id=200)],
     "a wait for the lock": [add_shutdown(10, status=LOCK_ERROR), set_startup("down=5")],

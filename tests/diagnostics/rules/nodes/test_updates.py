@@ -327,7 +327,8 @@ def test_several_nodes_are_updated_and_rebooted_one_at_a_time(ask, has_several_n
     pending = use_health_recording("updates", "updates wait")
     if has_several_nodes:
         pending = apply_to_all_nodes("status", apply_to_all_nodes("apt/versions", pending))
-    updates, kernel = ask(pending).data["attention"]
+    *incomplete, updates, kernel = ask(pending).data["attention"]
+    assert all("Not completely installed" in line for line in incomplete)  # as recorded
     assert ("one node at a time" in updates) is has_several_nodes
     assert ("one node at a time" in kernel) is has_several_nodes
     assert "reboot advice (list_machines with that node)" in kernel
