@@ -10,6 +10,8 @@ Known limits:
   pve-cluster. Without them, a shutdown counts as a loss of the node, the last contact can be dated
   too early, and the events omit the outage.
 - If a node has run tasks in the last week, its last row is looked for only in that week.
+- The rows of over a month ago are read for an offline node only if it has a task of the last 300
+  days in that list, or a row in the last month. Otherwise its outage has no date.
 - Old rows are coarse, so the list of machines that an old crash left off is an estimate.
 """
 

@@ -10,7 +10,7 @@ from ...transport.connection import parse_node_from_path
 from ...transport.reader import ClusterReader
 from ..tasks.task import Task
 from .runs import Run
-from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint
+from .stretches import REACH_BY_TIMEFRAME, Stretch, build_stretches_endpoint, probe_safe_to_request
 
 RRD_TOLERANCE = 2 * MINUTE  # Proxmox fills shorter gaps in the RRD data with the next values
 MAX_EXACT_WINDOW = 3 * MINUTE
@@ -91,6 +91,7 @@ def fetch_stop_windows(
             if not (window.time or window.is_unread)
             if query.horizon < finer_since and query.run.end > covered_since
             if window.earliest < finer_since or window.latest == query.run.end
+            if probe_safe_to_request(reader, query.path, timeframe)
         }
         for position, response in reader.fetch_many(endpoints).items():
             query = queries[position]

@@ -6,8 +6,11 @@ from typing import NamedTuple
 
 from ...text.times import DAY, HOUR
 from ...transport.cache import Ttl
+from ...transport.connection import parse_node_from_path
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
+from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
+from ..tasks.task_lists import CLUSTER_TASKS
 
 # How far back each timeframe reaches at least, finest first. Proxmox VE 8 reaches a little further.
 REACH_BY_TIMEFRAME = {
@@ -17,6 +20,7 @@ REACH_BY_TIMEFRAME = {
     "month": 30 * DAY,
     "year": 365 * DAY,
 }
+MAX_TASK_AGE_FOR_YEAR = 300 * DAY  # well within the year that the finest RRD archive holds
 
 
 class Stretch(NamedTuple):
@@ -38,6 +42,23 @@ def choose_timeframes(now: float, since: float, use_hour: bool = False) -> Itera
             yield timeframe
             if now - reach <= since:
                 return
+
+
+def probe_safe_to_request(reader: ClusterReader, path: str, timeframe: str) -> bool:
+    """Whether the RRD data of the node or guest with an API path may be requested.
+
+    A file that has not been written for a year gives an empty row for each minute of the year. That
+    costs a worker of pvedaemon about 490 MiB, which it keeps. The timeframe "decade" is no way to
+    find out, because old files serve it as "year".
+    """
+    node = parse_node_from_path(path)
+    if timeframe != "year" or node in reader.reporting:
+        return True
+    since = reader.now - MAX_TASK_AGE_FOR_YEAR
+    if any(t.node == node and t.start_time > since for t in reader.fetch_list(CLUSTER_TASKS)):
+        return True
+    month = reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", "month"))
+    return any(stretch.is_running is not None for stretch in month)
 
 
 def build_stretches_endpoint(path: str, timeframe: str) -> Endpoint[list[Stretch]]:

@@ -8,7 +8,7 @@ from functools import partial
 from operator import add
 from typing import NamedTuple
 
-from ...cluster.history.stretches import REACH_BY_TIMEFRAME
+from ...cluster.history.stretches import REACH_BY_TIMEFRAME, probe_safe_to_request
 from ...models import ProxmoxError
 from ...text.period import Span
 from ...text.times import DAY, HOUR, MINUTE
@@ -142,11 +142,16 @@ def _fetch_and_parse_rrd[T](
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
     # The node that we connect to serves all RRD data of nodes and guests, so its version decides.
     version = str(reader.fetch_dict(VERSION).get("version"))
-    query = f"timeframe={choose_timeframe(version, period, reader.now)}{options}"
-    endpoints = {
-        path: Endpoint(f"{path}/rrddata?{query}", NO_GAP, parse=parser)
-        for path, parser in parsers.items()
-    }
+    timeframe = choose_timeframe(version, period, reader.now)
+    query = f"timeframe={timeframe}{options}"
+    endpoints = {}
+    for path, parser in parsers.items():
+        if probe_safe_to_request(reader, path, timeframe):
+            endpoints[path] = Endpoint(f"{path}/rrddata?{query}", NO_GAP, parse=parser)
+        else:
+            node = parse_node_from_path(path)
+            reason = "the node reports no metrics" if node in reader.online else "offline"
+            reader.gaps.add(gap_label, reason, node)
     results = {}
     first_errors: dict[int, ProxmoxError] = {}
     for path, response in reader.fetch_many(endpoints).items():

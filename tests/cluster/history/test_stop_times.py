@@ -31,6 +31,7 @@ class FakeRrd:
 
     def __init__(self, version: str, *runs: tuple[int, int]) -> None:
         self.steps, self.runs, self.now = RRD_STEPS[version], runs, NOW
+        self.reporting = {VM.node}
 
     def fetch_many(self, sources: dict[int, Endpoint]):
         return {vm_id: self._respond(source) for vm_id, source in sources.items()}
