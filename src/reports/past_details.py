@@ -71,7 +71,7 @@ def _add_stop(details: Details, selection: Selection, stop: Stop) -> None:
         separator="; ",
     )
     details.update(machine, stopped_by=cause or None)
-    if stop.time and not (stop.window and stop.window.may_have_run_later):
+    if stop.time and not (stop.is_only_request or (stop.window and stop.window.may_have_run_later)):
         stop_time = _format_stop_time(stop, reader.fetch_time_formatter())
         details.update(machine, off_since=stop.time, off_since_time=stop_time)
         details.update(machine, off_since_is_estimate=bool(stop.window or stop.time_range))

@@ -57,6 +57,7 @@ class Run(NamedTuple):
             had asked HA to, as HA does after a failure. The value is the node of the previous run.
         end: When the run ended. For NO_TASK and UNKNOWN, this is the latest possible time.
         stop_task: The task that ended the run. If HA acted on a request, this is the request.
+        is_assumed: The only sign of the run is a stop that may have found the VM stopped.
     """
 
     node: str
@@ -66,6 +67,7 @@ class Run(NamedTuple):
     end: float = math.inf
     ending: Ending = Ending.RUNNING
     stop_task: Task | None = None
+    is_assumed: bool = False
 
 
 class RunHistory(NamedTuple):
@@ -75,11 +77,13 @@ class RunHistory(NamedTuple):
         runs: Oldest first. The last run is RUNNING if no task or boot has ended it.
         idle_tasks: The stops and reboots that ended no run on record. They found the machine
             stopped, unless a failed start or a live arrival had left it running.
+        doubtful_tasks: The other instant stops that no known run preceded. Their effect is unknown.
         may_run_since: If the machine may be running without a run on record, the earliest start.
     """
 
     runs: list[Run]
     idle_tasks: set[Task]
+    doubtful_tasks: set[Task]
     may_run_since: float | None
 
 
@@ -97,14 +101,14 @@ def fetch_run_history(history: TaskHistory, lifetime: Lifetime) -> RunHistory:
         tracker.follow(task)
     tracker.end_run_at_boot(math.inf)
     runs = [*tracker.runs, tracker.current] if tracker.current else tracker.runs
-    return RunHistory(runs, tracker.idle_tasks, tracker.may_run_since)
+    return RunHistory(runs, tracker.idle_tasks, tracker.doubtful_tasks, tracker.may_run_since)
 
 
 def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
     """Return the runs of an existing machine, oldest first, completed by its current status."""
     now = history.reader.now
     lifetime = get_lifetime(history, machine)
-    runs, _, may_run_since = fetch_run_history(history, lifetime)
+    runs, _, _, may_run_since = fetch_run_history(history, lifetime)
     started = now - (machine.uptime or 0)
     if not runs or runs[-1].ending is not Ending.RUNNING:
         if not machine.runs:
@@ -225,6 +229,7 @@ class _RunTracker:
         self.runs: list[Run] = []
         self.current: Run | None = None
         self.idle_tasks: set[Task] = set()
+        self.doubtful_tasks: set[Task] = set()
         self.may_run_since: float | None = lifetime.start
 
     def follow(self, task: Task) -> None:
@@ -302,12 +307,15 @@ class _RunTracker:
             return
         if self._is_duplicate(task):
             self.idle_tasks.add(task)
-        elif self.current or self._shows_unrecorded_run(task):
-            self._confirm_running(task)
+        elif self.current or self._suggests_unrecorded_run(task):
+            self._confirm_running(task, is_assumed=is_instant(task))
             request = self._lifetime.find_certain_request(task)
             self._end_run(task.start_time, Ending.BY_TASK, request or task)
-        elif is_instant(task) and self._history.complete_since <= self._last_end:
-            self.idle_tasks.add(task)
+            if self.runs[-1].is_assumed:
+                self.doubtful_tasks.add(task)
+        elif is_instant(task):
+            is_complete = self._history.complete_since <= self._last_end
+            (self.idle_tasks if is_complete else self.doubtful_tasks).add(task)
         if task.operation is Operation.ROLLBACK:  # a snapshot with memory resumes the VM
             self._last_rollback = task.start_time
             self.may_run_since = task.start_time
@@ -319,8 +327,8 @@ class _RunTracker:
         last_stop = self.runs[-1].stop_task if self.runs and not self.current else None
         return bool(last_stop and stop.type in STOP_TYPES and stop.start_time < last_stop.end_time)
 
-    def _shows_unrecorded_run(self, stop: Task) -> bool:
-        """Whether a stop task shows that the machine ran, although no start is on record."""
+    def _suggests_unrecorded_run(self, stop: Task) -> bool:
+        """Whether a stop task suggests that the machine ran, although no start is on record."""
         if stop.operation is Operation.ROLLBACK:
             return False
         if stop.guest_type == "lxc" or stop.operation is Operation.REBOOT:
@@ -366,7 +374,7 @@ class _RunTracker:
             self._end_run(task.end_time, Ending.UNKNOWN)
             self.may_run_since = task.end_time
 
-    def _confirm_running(self, task: Task) -> None:
+    def _confirm_running(self, task: Task, is_assumed: bool = False) -> None:
         """Begin a run without a start task, unless the machine is known to run on a task's node."""
         if self.current and self.current.node == task.node:
             return
@@ -374,7 +382,8 @@ class _RunTracker:
             self._end_run(task.start_time, Ending.UNKNOWN)
         since = self._last_end if self.may_run_since is None else self.may_run_since
         on_record_since = min(self._history.find_start_of_record([task.node]), task.start_time)
-        self._begin_run(Run(task.node, max(since, on_record_since)), task.start_time)
+        run = Run(task.node, max(since, on_record_since), is_assumed=is_assumed)
+        self._begin_run(run, task.start_time)
 
     def _begin_run(self, run: Run, seen_at: float = 0) -> None:
         self.current = run

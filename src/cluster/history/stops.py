@@ -6,6 +6,9 @@ such a backup ran at about that time.
 
 If a node has forgotten a machine's start, the crash that followed is found only while the machine
 is still off.
+
+A VM's stop of at most a second does not prove a run, because the stop of a stopped VM ends with OK
+too. RRD rows that end at the last stop count like a start on record, however coarse they are.
 """
 
 import math
@@ -101,6 +104,7 @@ class Stop(NamedTuple):
         may_have_run: Despite NO_START or RESTORED, the machine may have arrived running.
         time_range: Set if the machine may have run until its node's unclean boot, or if its QEMU
             may have outlasted it. `time` is then that of its last RRD row, or of a failed shutdown.
+        is_only_request: Nothing shows that the VM ran until `task`. `time` is that of the task.
     """
 
     machine: Machine
@@ -116,6 +120,7 @@ class Stop(NamedTuple):
     failed_start: Task | None = None
     may_have_run: bool = False
     time_range: Span | None = None
+    is_only_request: bool = False
 
     @property
     def bounds(self) -> tuple[float, float]:
@@ -317,29 +322,32 @@ def _build_possible_run(
 def _fetch_stops(
     history: TaskHistory, runs: list[tuple[Machine, Run]], timeframes: Sequence[str]
 ) -> list[Stop]:
+    now = history.reader.now
     results = []
     unverified = []
     for machine, run in runs:
         stop = _fetch_stop_by_task(history, machine, run)
-        if _needs_rrd_data(stop, history.reader.now):
+        if run.is_assumed or _may_have_stopped_without_task(stop, now):
             unverified.append(stop)
         else:
             results.append(stop)
     queries = [_fetch_query(history, stop, timeframes) for stop in unverified]
     windows = fetch_stop_windows(history.reader, queries, timeframes)
     for stop, window in zip(unverified, windows, strict=True):
-        if stop.time and not (window.time and window.latest + RRD_TOLERANCE < stop.time):
-            results.append(stop)
-        else:
+        ends_earlier = window.time and window.latest + RRD_TOLERANCE < stop.time
+        if not stop.time or (ends_earlier and _may_have_stopped_without_task(stop, now)):
             results.append(_fetch_stop_without_task(history, stop, window))
+        else:
+            ends_at_stop = window.time and window.metrics_end + RRD_TOLERANCE >= stop.time
+            results.append(stop._replace(is_only_request=stop.run.is_assumed and not ends_at_stop))
     return results
 
 
-def _needs_rrd_data(stop: Stop, now: float) -> bool:
+def _may_have_stopped_without_task(stop: Stop, now: float) -> bool:
     """Whether no task stopped the machine, or the task may have found it stopped."""
     if stop.cause is not StopCause.BY_TASK:
         return stop.cause is StopCause.UNKNOWN
-    # Older RRD data is too coarse to verify a stop, and a node's clock may be ahead.
+    # Older RRD data is too coarse to refute a stop, and a node's clock may be ahead.
     return bool(stop.task and is_instant(stop.task)) and now - DAY < stop.time < now
 
 

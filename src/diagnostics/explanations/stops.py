@@ -44,7 +44,12 @@ def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> 
     """
     node = stop.run.node
     was_killed = bool(reads_log and stop.task and fetch_kill_line(reader, stop.task))
-    clauses = [_describe_cause(stop, was_killed)]
+    if stop.task and stop.is_only_request:
+        request = stop.task.type_info.phrase.format("the guest")
+        when = reader.fetch_time_formatter().format_when(stop.time)
+        clauses = [f"{format_user(stop.task, stop.machine)} asked to {request} {when}"]
+    else:
+        clauses = [_describe_cause(stop, was_killed)]
     if stop.node_boot_time == math.inf:
         clauses.append(f"{node} is offline")
     elif stop.node_boot_time:

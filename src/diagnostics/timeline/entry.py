@@ -42,7 +42,7 @@ class Effect(Enum):
 
     AS_REQUESTED = auto()
     NONE = auto()  # the task found the machine stopped
-    UNKNOWN = auto()  # none, unless a failed start or a live arrival had left the machine running
+    UNKNOWN = auto()  # the task may have found the machine stopped
 
 
 class Actor(NamedTuple):

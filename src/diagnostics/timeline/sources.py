@@ -75,6 +75,7 @@ def _link_machine_tasks(
 ) -> None:
     """Apply what a machine's history knows about each task: its migration, request and effect."""
     late_stop_tasks = {stop.run.stop_task for stop in stops if stop.window}
+    confirmed_tasks = {stop.task for stop in stops if not stop.is_only_request}
     for task, entry in list(entries.items()):
         lifetime = entry.vm_id and find_lifetime(scope.history, entry.vm_id, entry.time, task)
         if not lifetime:
@@ -89,10 +90,12 @@ def _link_machine_tasks(
             entry.time = request.start_time
             entry.may_be_by_ha = False
         if task.type in TYPES_LEAVING_MACHINE_STOPPED:
-            idle_tasks = fetch_run_history(scope.history, lifetime).idle_tasks
+            _, idle_tasks, doubtful_tasks, _ = fetch_run_history(scope.history, lifetime)
             if task in idle_tasks or (request or task) in late_stop_tasks:
                 may_have_run = probe_may_have_run(scope.history, lifetime, task)
                 entry.effect = Effect.UNKNOWN if may_have_run else Effect.NONE
+            elif task in doubtful_tasks and (request or task) not in confirmed_tasks:
+                entry.effect = Effect.UNKNOWN
 
 
 def _mark_as_ha_start(entry: Entry, lost_node: str) -> None:

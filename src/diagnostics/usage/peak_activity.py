@@ -28,6 +28,7 @@ def fetch_destroyed_machines(history: TaskHistory, peak: Peak) -> list[str]:
         if any(
             run.node == peak.node and peak.span.overlap(run.start, min(run.end, lifetime.end))
             for run in fetch_run_history(history, lifetime).runs
+            if not run.is_assumed
         )
     ]
 

@@ -129,7 +129,7 @@ def _probe_runs_explain_share(
 ) -> bool:
     """Whether the runs on record can account for a share, and no backup may have added to it."""
     span = summary.span
-    runs = fetch_runs(history, machine)
+    runs = [run for run in fetch_runs(history, machine) if not run.is_assumed]
     # The backup of a stopped VM has RRD data too, and only a stop task rules that out.
     if machine.type == "qemu" and summary.state_changes:
         for run in runs:

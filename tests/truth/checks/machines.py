@@ -63,6 +63,9 @@ def _check_last_stop(case: Case, row: Row, guest: Guest) -> Iterator[Fault]:
         yield from _check_no_start_is_on_record(case, guest, text)
     elif phrases.UNCONFIRMED.search(row.get("off_since_time") or "") and not guest.is_running:
         yield from _check_unconfirmed_stop(case, row, guest, text)
+    elif phrases.ONLY_REQUEST.search(cause) and not (guest.is_running or off_since):
+        default = Claim(set(), [Subject(guest.vm_id, guest.noun, guest.name)], guest.life)
+        yield from check_claims(case, text, parse_claims(case, cause, default))
     elif guest.is_running or not guest.runs:
         yield Fault(f"the machine has had {len(guest.runs)} runs", text, case.last_day, guest.vm_id)
     else:

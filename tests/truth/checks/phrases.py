@@ -15,7 +15,7 @@ _ON_NODES = rf"(?: .*?on {_NODES})?"
 _OUTAGE = {Verb.POWER_LOSS, Verb.NODE_SHUTDOWN}
 _WITHOUT_TASK = {Verb.EXIT, Verb.DOWN_WITH_NODE, Verb.STOP_FOR_BACKUP}
 _ANY_STOP = _WITHOUT_TASK | {Verb.SHUTDOWN, Verb.FORCE_STOP}
-_TO = r"(?:(?:failed|began|asked HA) to )"
+_TO = r"(?:(?:failed|began|asked|asked HA) to )"
 _BACKUP_TASK = r"[Bb]ackup (?:job|task)s?"
 
 # What a clause says has happened: one of these verbs, to the nodes in the phrase or in the clause.
@@ -82,7 +82,7 @@ GUEST_PHRASES: dict[str, set[Verb]] = {
     rf"destroyed (?=VM|CT|\d+ machines)|{_TO}destroy": {Verb.DESTROY},
     rf"\bstarted|{_TO}start|[Ss]tart of|last start(?= failed)": {Verb.START},
     rf"force-stopped|forced off|{_TO}force-stop": {Verb.FORCE_STOP},
-    r"stopped through HA|asked HA to stop": {Verb.SHUTDOWN, Verb.FORCE_STOP},
+    r"stopped through HA|asked (?:HA )?to stop": {Verb.SHUTDOWN, Verb.FORCE_STOP},
     rf"{_TO}?shut down|[Ss]hutdown of": {
         Verb.SHUTDOWN,
         Verb.NEEDLESS_SHUTDOWN,
@@ -166,6 +166,7 @@ NOT_YET_CREATED = re.compile(rf"{GUEST.pattern} did not exist yet")
 STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
 UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
 NO_START = re.compile(r"no start is on record")
+ONLY_REQUEST = re.compile(r"asked to [\w -]+ the guest")
 KILLS = re.compile(
     r"(?:was|were) killed during (?:its shutdown|(?P<minimum>at least )?(?P<count>\d+) shutdowns"
     r"(?: in total)?, the last(?: known one)?) (?:on \S+ )?at \d\d:\d\d"

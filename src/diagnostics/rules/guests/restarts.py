@@ -142,6 +142,7 @@ def _fetch_restarts(history: TaskHistory, machine: Machine) -> list[Task]:
         for run, following in pairwise(fetch_runs(history, machine))
         if run.ending is Ending.BY_TASK
         and run.stop_task
+        and not run.is_assumed
         and following.start - run.stop_task.end_time < MAX_RESTART_PAUSE
         and not fetch_backups_during(history, lifetime, run.stop_task)
     ]

@@ -197,8 +197,9 @@ def _explain_running_tasks(reader: ClusterReader, machines: list[Machine]) -> st
 
 def _describe_stops(stops: list[Stop], cause: str, times: TimeFormatter) -> str:
     machines = [stop.machine for stop in stops]
-    if not cause:  # the time or the cause of the last stop is unknown
-        return f"{join_machine_labels(machines)} {inflect(machines, 'is', 'are')} stopped."
+    if not cause or stops[0].is_only_request:  # the time or the cause of the last stop is unknown
+        state = f"{join_machine_labels(machines)} {inflect(machines, 'is', 'are')} stopped"
+        return f"{join_present(state, cause, separator=': ')}."
     stop_times = [_format_stop_time(stop, times) for stop in stops]
     if len(set(stop_times)) == 1:
         return f"{join_machine_labels(machines)} stopped {stop_times[0]}: {cause}."
@@ -240,8 +241,8 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
         names = join_machine_names(machines)
         when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
         verb = inflect(machines, "is", "are")
-        text = f"{names} {verb} set to start at boot, but stopped {when}: {cause}."
-        yield Finding(Severity.INFO, text)
+        state = f"{verb} stopped" if group[0].is_only_request else f"stopped {when}"
+        yield Finding(Severity.INFO, f"{names} {verb} set to start at boot, but {state}: {cause}.")
 
 
 def _was_requested_in_last_week(stop: Stop, now: float) -> bool:

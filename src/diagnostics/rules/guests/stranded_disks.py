@@ -53,7 +53,7 @@ def _explain_nodes(history: TaskHistory, machine: Machine) -> str:
 
 def _fetch_node_of_last_run(history: TaskHistory, machine: Machine) -> str:
     """Return "" if no run is on record, or if a migration has taken the disks along since."""
-    runs = fetch_runs(history, machine)
+    runs = [run for run in fetch_runs(history, machine) if not run.is_assumed]
     if not runs:
         return ""
     has_migrated = any(
