@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 
 from ..cluster.guests.machines import parse_live_status
-from ..cluster.guests.saved_memory import HIBERNATION_LOCK, has_failed_resume
+from ..cluster.guests.saved_memory import has_failed_resume
 from ..cluster.guests.starts import (
     StartEvidence,
     StartResult,
@@ -23,7 +23,7 @@ from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
 from ..diagnostics.explanations.machines import describe_leftover_memory
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
-from ..models import Action, Machine, PowerResult, ProxmoxError
+from ..models import HIBERNATION_LOCK, Action, Machine, PowerResult, ProxmoxError
 from ..text.formatting import join_present
 from ..transport.api import Api
 from ..transport.deadlines import CALL_TIMEOUT, REBOOT_CHECK_TIMEOUT

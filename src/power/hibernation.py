@@ -3,15 +3,10 @@
 This also refuses some harmless starts, as when the node has forgotten the hibernation's task.
 """
 
-from ..cluster.guests.saved_memory import (
-    HIBERNATION_LOCK,
-    has_failed_resume,
-    has_saved_memory,
-    is_memory_in_use,
-)
+from ..cluster.guests.saved_memory import has_failed_resume, has_saved_memory, is_memory_in_use
 from ..cluster.tasks.task import had_no_effect
 from ..diagnostics.explanations.machines import describe_discarding, describe_leftover_memory
-from ..models import Machine, ProxmoxError
+from ..models import HIBERNATION_LOCK, Machine, ProxmoxError
 from ..text.formatting import join_present
 from ..transport.values import parse_bool
 from .progress import Failure

@@ -4,7 +4,7 @@ If an error has no advice, the caller advises checking the machine again in a mi
 """
 
 from ..cluster.guests.machines import fetch_machines_with_tasks
-from ..cluster.guests.saved_memory import HIBERNATION_LOCK, is_memory_current, is_memory_in_use
+from ..cluster.guests.saved_memory import is_memory_current, is_memory_in_use
 from ..cluster.history.migrated_copies import (
     fetch_remote_migration,
     find_migration_without_move,
@@ -19,7 +19,7 @@ from ..diagnostics.explanations.machines import (
     format_qemu_state,
     format_unlock_advice,
 )
-from ..models import BROKEN, Action, Machine, ProxmoxError
+from ..models import BROKEN, HIBERNATION_LOCK, Action, Machine, ProxmoxError
 from ..text.formatting import join_present
 from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership

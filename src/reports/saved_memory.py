@@ -2,15 +2,10 @@
 
 from ..cluster.guests.config import fetch_config
 from ..cluster.guests.pending_changes import build_pending_changes_endpoint
-from ..cluster.guests.saved_memory import (
-    HIBERNATION_LOCK,
-    has_saved_memory,
-    is_memory_current,
-    is_memory_in_use,
-)
+from ..cluster.guests.saved_memory import has_saved_memory, is_memory_current, is_memory_in_use
 from ..cluster.guests.volumes import VolumeKind
 from ..cluster.history.lifetimes import get_lifetime
-from ..models import Machine
+from ..models import HIBERNATION_LOCK, Machine
 from .selection import Details, Selection
 
 

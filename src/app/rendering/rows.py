@@ -12,7 +12,7 @@ from ...diagnostics.usage.figures import (
     format_usage,
     is_memory_on_node_notable,
 )
-from ...models import Disk, GuestMemory, Machine, Node, Period, Storage, share
+from ...models import HIBERNATION_LOCK, Disk, GuestMemory, Machine, Node, Period, Storage, share
 from ...reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ...text.formatting import (
     format_bytes,
@@ -238,11 +238,11 @@ def _format_status(machine: Machine) -> str:
 def _format_details_column(machine: Machine) -> str:
     """Format the last column of a machine's row: its lock, task, HA state, disks, tags and pool."""
     lock = machine.lock and f"locked ({machine.lock})"
-    if machine.lock_without_task and machine.lock == "suspended":  # its resume may be hidden
+    if machine.lock_without_task and machine.lock == HIBERNATION_LOCK:  # its resume may be hidden
         lock = f"{lock}, and a start loads saved memory that may be outdated, even if unlocked"
     elif machine.lock_without_task:
         lock = f"{lock} but no task is running"
-    elif machine.status == "stopped" and machine.lock == "suspended":
+    elif machine.status == "stopped" and machine.lock == HIBERNATION_LOCK:
         lock = "locked as hibernated, a start loads its saved memory"
     task = None
     if machine.task:

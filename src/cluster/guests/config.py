@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from ...models import Machine
+from ...models import HIBERNATION_LOCK, Machine
 from ...text.sanitize import sanitize
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
@@ -168,7 +168,7 @@ def fetch_optional_configs(reader: ClusterReader, machines: Iterable[Machine]) -
 def build_config_endpoint(machine: Machine) -> Endpoint[Row]:
     # Without `current`, Proxmox includes pending changes, which apply at the next start. A start
     # that resumes a hibernated VM does not apply them (`vm_start_nolock` in QemuServer.pm).
-    query = "?current=1" if machine.runs or machine.lock == "suspended" else ""
+    query = "?current=1" if machine.runs or machine.lock == HIBERNATION_LOCK else ""
     return _build_endpoint(f"{machine.path}/config{query}")
 
 

@@ -12,7 +12,7 @@ guests can use, or whose pvestatd is silent.
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
-from ...models import KINDS, Machine, RunningTask
+from ...models import HIBERNATION_LOCK, KINDS, Machine, RunningTask
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import PERMISSIONS, RESOURCES, ResourceRow
@@ -44,7 +44,7 @@ CACHED_GUEST_LISTS = {
 # A cached list and /cluster/resources, which normally lags by up to 15 s, are not equally old.
 MAX_UPTIME_DIFFERENCE = Ttl.GUEST_LISTS + 15
 SNAPSHOT_LOCKS = ("snapshot", "snapshot-delete")
-LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", "suspended")  # pct fstrim, pct mount, hibernation
+LOCKS_HELD_WITHOUT_TASK = ("fstrim", "mounted", HIBERNATION_LOCK)  # pct fstrim, pct mount
 CREATION_LOCKS = ("clone", "create")  # a restore also uses "create"
 
 

@@ -11,7 +11,7 @@ and misses another user's resume after a hibernation of its own.
 from collections.abc import Iterable
 from operator import attrgetter
 
-from ...models import Machine
+from ...models import HIBERNATION_LOCK, Machine
 from ...transport.endpoints import PERMISSIONS
 from ...transport.permissions import has_privilege
 from ...transport.pvestatd import REPORT_LIFETIME
@@ -21,7 +21,6 @@ from ..tasks.task import Task, had_no_effect
 from ..tasks.task_lists import TaskHistory
 from .starts import MAX_UPTIME_LAG
 
-HIBERNATION_LOCK = "suspended"
 SAVING_LOCK = "suspending"  # set with `vmstate`, before the memory is written
 HIBERNATION_TYPE = "qmsuspend"  # a suspend to RAM is a qmpause
 MEMORY_TASK_TYPES = (HIBERNATION_TYPE, "qmstart", "qmresume")

@@ -7,7 +7,7 @@ search has a time limit, and at most MAX_DATED_STOPS of its results get a time. 
 from itertools import chain
 from typing import NamedTuple
 
-from ...models import Machine
+from ...models import HIBERNATION_LOCK, Machine
 from ...text.times import DAY, WEEK
 from ..history.boots import fetch_boots
 from ..history.lifetimes import START_TYPES, get_lifetime
@@ -183,7 +183,7 @@ def is_unexplained_on_its_node(history: TaskHistory, stop: Stop) -> bool:
 def is_undated(history: TaskHistory, stop: Stop) -> bool:
     """Whether only more RRD data can show if a machine has run, and when it stopped."""
     # The task of a resume fails if the saved memory cannot be freed, although the VM runs.
-    may_have_resumed = stop.failed_start and stop.machine.lock == "suspended"
+    may_have_resumed = stop.failed_start and stop.machine.lock == HIBERNATION_LOCK
     if may_have_resumed or find_run_after_rollback(history, stop):
         return True
     return not (stop.time or stop.outdated or _is_gap(history, stop))

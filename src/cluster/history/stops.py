@@ -18,7 +18,7 @@ from enum import Enum, auto
 from itertools import pairwise
 from typing import NamedTuple
 
-from ...models import Machine
+from ...models import HIBERNATION_LOCK, Machine
 from ...text.period import Span
 from ...text.times import DAY, HOUR
 from ..tasks.logs import fetch_vzdump_logs
@@ -463,7 +463,7 @@ def probe_hibernated(history: TaskHistory, stop: Stop) -> bool:
     QemuServer.pm). A VM never hibernates without its task, so any other stop is none.
     """
     machine = stop.machine
-    if machine.lock != "suspended" or (stop.task and stop.task.type in STOP_TYPES):
+    if machine.lock != HIBERNATION_LOCK or (stop.task and stop.task.type in STOP_TYPES):
         return False
     if not (stop.window and (stop.time or stop.run in fetch_runs(history, machine))):
         return True

@@ -10,7 +10,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Any, NamedTuple, cast
 
-from ...models import Machine, ProxmoxError
+from ...models import HIBERNATION_LOCK, Machine, ProxmoxError
 from ...text.formatting import group_by
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
@@ -323,7 +323,7 @@ def fetch_machine_tasks(reader: ClusterReader, machine: Machine) -> list[Task] |
 
     Returns None if the request fails, unless the API has no task list at all.
     """
-    limit = 2000 if machine.lock == "suspended" else 20  # many consoles can follow a resume
+    limit = 2000 if machine.lock == HIBERNATION_LOCK else 20  # many consoles can follow a resume
     path = f"nodes/{machine.node}/tasks?vmid={machine.vm_id}&source=all&limit={limit}"
     tasks = reader.fetch(Endpoint(path, timeout=5.0, parse=parse_tasks))
     if isinstance(tasks, ProxmoxError):

@@ -17,7 +17,7 @@ from ....cluster.tasks.failure_reasons import normalize_error
 from ....cluster.tasks.task import Task
 from ....cluster.tasks.task_lists import NODE_TASKS, TaskHistory
 from ....cluster.tasks.task_types import Operation
-from ....models import Machine
+from ....models import HIBERNATION_LOCK, Machine
 from ....text.formatting import MAX_NAMES, group_by, inflect, join_present
 from ....text.names import (
     describe_shared_problem,
@@ -175,7 +175,7 @@ def _explain_leftover_locks(history: TaskHistory, stops: list[Stop]) -> str:
     vms = [
         stop.machine
         for stop in stops
-        if stop.machine.lock == "suspended" and not probe_hibernated(history, stop)
+        if stop.machine.lock == HIBERNATION_LOCK and not probe_hibernated(history, stop)
     ]
     if not vms:
         return ""
