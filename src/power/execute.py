@@ -21,7 +21,6 @@ from ..cluster.guests.starts import (
 )
 from ..cluster.tasks.task import Task
 from ..cluster.tasks.task_lists import fetch_machine_tasks
-from ..diagnostics.explanations.machines import describe_leftover_memory
 from ..diagnostics.explanations.start_failures import UNCONFIRMED_BOOT
 from ..models import HIBERNATION_LOCK, Action, Machine, PowerResult, ProxmoxError
 from ..text.formatting import join_present
@@ -34,7 +33,7 @@ from ..transport.permissions import POWER_PRIVILEGE
 from ..transport.reader import ClusterReader, send_by_deadline
 from .advice import advise_checking_later
 from .audit import UNEXPECTED_ERROR, PowerActionAudit
-from .hibernation import refuse_if_memory_lacks_lock
+from .hibernation import format_leftover_warning, refuse_if_memory_lacks_lock
 from .next_start import refuse_if_start_would_fail
 from .overlap import PowerCall
 from .preflight import (
@@ -283,7 +282,7 @@ def _explain_no_op(request: PowerRequest) -> str:
     if result is StartResult.UNCONFIRMED and tasks is None:
         message += " Whether it has booted is not confirmed: its tasks could not be read."
     if machine.lock == HIBERNATION_LOCK and has_failed_resume(request.earlier_tasks):
-        message += f" {describe_leftover_memory(machine)}"
+        message += f" {format_leftover_warning(machine)}"
     return message
 
 

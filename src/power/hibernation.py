@@ -3,7 +3,7 @@
 This also refuses some harmless starts, as when the node has forgotten the hibernation's task.
 """
 
-from ..cluster.guests.saved_memory import has_failed_resume, has_saved_memory, is_memory_in_use
+from ..cluster.guests.saved_memory import has_saved_memory, is_memory_in_use
 from ..cluster.tasks.task import had_no_effect
 from ..diagnostics.explanations.machines import describe_discarding, describe_leftover_memory
 from ..models import HIBERNATION_LOCK, Machine, ProxmoxError
@@ -11,6 +11,10 @@ from ..text.formatting import join_present
 from ..transport.values import parse_bool
 from .progress import Failure
 from .request import PowerRequest
+
+# The condition for discarding a running VM's memory. QEMU may be exiting after a hibernation, whose
+# task the token may not see.
+IF_STILL_RUNNING = "If the VM is still running in a minute"
 
 
 def refuse_if_memory_lacks_lock(request: PowerRequest) -> None:
@@ -50,10 +54,8 @@ def build_saved_memory_error(request: PowerRequest) -> ProxmoxError:
             "Ask an administrator. If the VM has not run since, they can start it in Proxmox. "
             f"Otherwise, they must {discard}"
         )
-    elif has_failed_resume(request.earlier_tasks):
-        options = f"Ask an administrator to {discard}"
-    else:  # QEMU may be exiting after a hibernation, whose task the token may not see
-        options = f"If the VM is still running in a minute, ask an administrator to {discard}"
+    else:
+        options = f"{IF_STILL_RUNNING}, ask an administrator to {discard}"
     advice = join_present(
         not request.has_read_tasks
         and "The VM's tasks could not be read, so try again in a minute first.",
@@ -83,8 +85,14 @@ def has_kept_memory(request: PowerRequest, after: Machine, exit_status: str) -> 
 def explain_leftover_memory(request: PowerRequest, after: Machine, failure: Failure | None) -> str:
     """Warn if a failed resume has left the VM running with its saved memory, or return ""."""
     if failure and after.runs and has_kept_memory(request, after, failure.exit_status):
-        return describe_leftover_memory(after, _fetch_protection(request))
+        return format_leftover_warning(after, _fetch_protection(request))
     return ""
+
+
+def format_leftover_warning(vm: Machine, is_protected: bool | None = None) -> str:
+    """Warn of a VM that runs with the lock of a hibernation, and say what to do."""
+    discard = describe_discarding(vm, is_protected)
+    return f"{describe_leftover_memory(vm)} {IF_STILL_RUNNING}, ask an administrator to {discard}"
 
 
 def _fetch_protection(request: PowerRequest) -> bool | None:

@@ -4,7 +4,7 @@ If an error has no advice, the caller advises checking the machine again in a mi
 """
 
 from ..cluster.guests.machines import fetch_machines_with_tasks
-from ..cluster.guests.saved_memory import is_memory_current, is_memory_in_use
+from ..cluster.guests.saved_memory import SAVING_LOCK, is_memory_current, is_memory_in_use
 from ..cluster.history.migrated_copies import (
     fetch_remote_migration,
     find_migration_without_move,
@@ -25,7 +25,7 @@ from ..text.sanitize import quote
 from ..transport.quorum import fetch_membership
 from ..transport.reader import ClusterReader
 from .advice import BUSY_HA_NOTE, HA_ERROR_ADVICE, advise_forced_stop, describe_stopped_state
-from .hibernation import build_saved_memory_error, describe_unread_configuration
+from .hibernation import IF_STILL_RUNNING, build_saved_memory_error, describe_unread_configuration
 from .request import ACTION_BY_TASK_TYPE, HA_STOPPING_STATES, PowerRequest, format_action
 
 
@@ -199,9 +199,9 @@ def _explain_lock(reader: ClusterReader, request: PowerRequest) -> ProxmoxError:
     # A hibernation may have ended since its lock was read.
     is_in_use = is_memory_in_use(machine, request.earlier_tasks, reader.now)
     if machine.lock_without_task and not is_in_use:
-        return ProxmoxError(
-            f"{locked}, but no task is running", format_unlock_advice(history, machine)
-        )
+        condition = IF_STILL_RUNNING if machine.lock == SAVING_LOCK and machine.runs else ""
+        advice = format_unlock_advice(history, machine, condition=condition)
+        return ProxmoxError(f"{locked}, but no task is running", advice)
     return ProxmoxError(f"{locked}. {refusal}")
 
 

@@ -44,6 +44,7 @@ DISCARD = (
     "discard the memory: qm set 100 --delete vmstate on pve1. That also removes its lock, whereas "
     "qm unlock keeps the memory."
 )
+DISCARD_LATER = f"If the VM is still running in a minute, ask an administrator to {DISCARD}"
 UNCHECKED = "Not checked, because the VM's configuration could not be read: whether it had saved"
 
 
@@ -145,7 +146,7 @@ def test_a_hibernated_vm_is_started_without_reading_a_log(act, state):
 )
 def test_a_running_vm_gets_only_the_advice_to_discard_the_memory(act, action, state):
     text, replay = act(action, *state)
-    assert (text, replay.posts) == (f"{CAUSE} Ask an administrator to {DISCARD}", [])
+    assert (text, replay.posts) == (f"{CAUSE} {DISCARD_LATER}", [])
 
 
 # Without Sys.Audit, a token sees no task of another user.
@@ -169,8 +170,22 @@ MAY_BE_EXITING = {
 @pytest.mark.parametrize("state", MAY_BE_EXITING)
 def test_the_memory_of_a_vm_that_may_be_exiting_is_not_discarded_at_once(act, action, state):
     text, replay = act(action, *MAY_BE_EXITING[state])
-    advice = f"If the VM is still running in a minute, ask an administrator to {DISCARD}"
-    assert (text, replay.posts) == (f"{CAUSE} {advice}", [])
+    assert (text, replay.posts) == (f"{CAUSE} {DISCARD_LATER}", [])
+
+
+OLD_FAILED_START = add_task_at(-30 * DAY, "qmstart", 100, "mcp@pve!mcp-token", status="got timeout")
+HIDDEN_BEHIND_FAILED_START = (*LOCKED_AS_HIBERNATED, RUNNING, OLD_FAILED_START)
+
+
+@pytest.mark.parametrize("action", ["shutdown", "stop", "reboot"])
+def test_an_old_failed_start_does_not_rule_out_a_hidden_hibernation(act, action):
+    text, replay = act(action, *HIDDEN_BEHIND_FAILED_START)
+    assert (text, replay.posts) == (f"{CAUSE} {DISCARD_LATER}", [])
+
+
+def test_a_needless_start_does_not_rule_out_a_hidden_hibernation(ask):
+    text = ask(*HIDDEN_BEHIND_FAILED_START, tool="start_machine", vm_id=100, node="pve1").text
+    assert f"can corrupt the disks. {DISCARD_LATER}" in text
 
 
 @pytest.mark.parametrize("action", ["shutdown", "stop"])
@@ -191,7 +206,7 @@ def test_the_start_of_a_vm_that_runs_with_its_saved_memory_warns_of_it(ask, monk
     resume = add_task_at(NOW - START - 600, "qmstart", 100, status=STORAGE_LOCK_ERROR)
     text = ask(*HIBERNATED, resume, RUNNING, tool="start_machine", vm_id=100, node="pve1").text
     assert text.startswith("VM 100 (web) on pve1 is already running. Nothing was sent.")
-    assert f"Ask an administrator to {DISCARD} If VM 100 is protected" in text
+    assert f"{DISCARD_LATER} If VM 100 is protected" in text
     assert not [url for url in urls if url.endswith("/pending")]
 
 
@@ -301,6 +316,20 @@ def test_the_memory_of_an_interrupted_hibernation_goes_before_its_lock(act, ask,
 
 
 @pytest.mark.parametrize(
+    ("action", "state", "step"),
+    [
+        ("shutdown", (RUNNING, SUSPENDING), "If the VM is still running in a minute, check what"),
+        ("start", (STOPPED, SUSPENDING), "Check what"),
+        ("shutdown", (RUNNING, set_machine("qemu/100", lock="snapshot")), "Check what"),
+    ],
+    ids=["a hibernation may be hidden", "the VM is off", "another lock"],
+)
+def test_only_unlocking_a_vm_that_may_be_saving_its_memory_has_to_wait(act, action, state, step):
+    text, replay = act(action, *state, OLD_FAILED_START)
+    assert (f". {step} the last task left unfinished" in text, replay.posts) == (True, [])
+
+
+@pytest.mark.parametrize(
     ("exit_code", "is_unlocked"), [(255, False), (0, True)], ids=["protected", "without memory"]
 )
 def test_the_advised_commands_unlock_a_vm_only_if_its_memory_is_gone(ask, exit_code, is_unlocked):
@@ -363,7 +392,7 @@ def resume(patch, exit_status, lock="suspended", responds=True):
 def test_a_resume_that_leaves_its_memory_behind_says_how_to_discard_it(monkeypatch, responds):
     text = resume(monkeypatch, STORAGE_LOCK_ERROR, responds=responds)
     assert "still has the lock and the saved memory of a hibernation" in text
-    assert f"Ask an administrator to {DISCARD.replace('100', '108')}" in text
+    assert DISCARD_LATER.replace("100", "108") in text
     assert "protected" not in text
     assert "try again" not in text
 

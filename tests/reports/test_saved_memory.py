@@ -160,6 +160,7 @@ LISTS = {
 def test_a_vm_that_runs_with_its_saved_memory_is_a_warning(ask, state, kind):
     (line,) = re.findall(".*vmstate.*", ask(*LEFT_OVER[state], **LISTS[kind]).text)
     assert "WARNING: VM 100 (web) on pve1 still has the lock and the saved memory" in line
+    assert "can corrupt the disks. Ask an administrator to discard" in line
     assert "discard the memory: qm set 100 --delete vmstate on pve1." in line
     assert "If VM 100 is protected" in line
 

@@ -75,11 +75,11 @@ def describe_migrated_copies(*machines: Machine) -> str:
     )
 
 
-def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
+def format_unlock_advice(history: TaskHistory, *machines: Machine, condition: str = "") -> str:
     """Return advice on how to clear the stale locks of the given machines.
 
     Either all or none of the machines must have a lock from CREATION_LOCKS, because those locks
-    need different advice.
+    need different advice. For the other locks, a `condition` goes before the steps.
     """
     commands = ", ".join(map(_format_unlock_commands, machines))
     if machines[0].lock in CREATION_LOCKS:
@@ -89,7 +89,8 @@ def format_unlock_advice(history: TaskHistory, *machines: Machine) -> str:
             f"node: {commands}. If it was a restore, repeat the restore. Remove the machine only "
             "if it is an incomplete clone: after a restore, it can have disks that no backup has."
         )
-    advice = f"Check what the last task left unfinished, then run on the node: {commands}."
+    check = f"{condition}, check" if condition else "Check"
+    advice = f"{check} what the last task left unfinished, then run on the node: {commands}."
     if saving := [machine for machine in machines if machine.lock == SAVING_LOCK]:
         protection = " ".join(map(_describe_protection, saving))
         advice = (
@@ -114,13 +115,12 @@ def _format_unlock_commands(machine: Machine) -> str:
     return f"qm set {machine.vm_id} --delete vmstate --skiplock 1 && {unlock}"
 
 
-def describe_leftover_memory(vm: Machine, is_protected: bool | None = None) -> str:
-    """Warn of a VM that runs with the lock of a hibernation, and say what to do."""
+def describe_leftover_memory(vm: Machine) -> str:
+    """Warn of a VM that runs with the lock of a hibernation."""
     return (
         f"{vm.label} still has the lock and the saved memory of a hibernation, although its QEMU "
         "process is running. Its next start, as after a reboot of its node, would load that "
-        "memory, and outdated memory can corrupt the disks. Ask an administrator to "
-        f"{describe_discarding(vm, is_protected)}"
+        "memory, and outdated memory can corrupt the disks."
     )
 
 

@@ -18,6 +18,7 @@ from ...explanations.machines import (
     HA_STATES,
     PAUSED_STATES,
     build_orphaned_machines_error,
+    describe_discarding,
     describe_leftover_memory,
     describe_migrated_copies,
     describe_qemu_state,
@@ -138,7 +139,8 @@ def check_leftover_memory(context: RuleContext) -> Iterator[Finding]:
     history = context.fetch_history()
     for vm in context.fetch_machines():
         if probe_leftover_memory(history, vm):
-            yield Finding(Severity.WARNING, describe_leftover_memory(vm))
+            advice = f"Ask an administrator to {describe_discarding(vm, is_protected=None)}"
+            yield Finding(Severity.WARNING, f"{describe_leftover_memory(vm)} {advice}")
 
 
 def check_migrated_copies(context: RuleContext) -> Iterator[Finding]:
