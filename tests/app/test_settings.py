@@ -463,6 +463,12 @@ def test_a_damaged_whole_token_is_told_its_form(secret: str, has_form: bool) -> 
     assert SECRET not in str(error.value)
 
 
+def test_a_secret_in_a_long_ca_path_is_redacted_although_the_path_is_cut() -> None:
+    path = f"/certificates/token/abcdef78-1234-1234-1234-1234567890ab/{'folder/' * 10}ca.pem"
+    with pytest.raises(ProxmoxError, match=r"is /certificates/token/\*\*\*/folder/.*\.\.\."):
+        Settings.parse(VALID_SETTINGS | {VERIFY_SSL: path})
+
+
 @pytest.mark.parametrize(
     ("words", "verifies"), [(["yes", "On", "1"], True), (["no", "OFF", "0"], False)]
 )

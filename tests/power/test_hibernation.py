@@ -248,6 +248,15 @@ def test_a_hibernation_or_resume_in_progress_is_an_ordinary_lock(act, action, st
     assert "vmstate" not in text
 
 
+@pytest.mark.parametrize("lock", ["suspended", "suspending"])
+def test_the_memory_of_a_long_hibernation_that_has_just_ended_is_kept(act, lock):
+    hibernation = add_task_at(NOW - START - 125, "qmsuspend", 100, seconds=120)
+    state = RUNNING, SAVED_MEMORY, set_machine("qemu/100", lock=lock), hibernation
+    text, replay = act("stop", *state)
+    assert "is not possible until the lock is released" in text
+    assert ("vmstate" in text, replay.posts) == (False, [])
+
+
 def test_memory_that_a_start_is_loading_is_not_to_be_discarded_behind_a_shutdown(act):
     tasks = add_later_task("qmstart", None), run_task("qmshutdown")
     text, replay = act("stop", *HIBERNATED, SAVED_MEMORY, RUNNING, *tasks)

@@ -80,6 +80,9 @@ REFUSALS = {
     ),
     "a start": Refusal("stop", "in progress", (run_task("qmstart"),), unchecked=OWN_TASKS),
     "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
+    "HA is frozen, and it is hibernated": Refusal(
+        "start", "freeze", (*HIBERNATED, set_ha_state("freeze"))
+    ),
     "HA is stopping it": Refusal("start", "HA is stopping", (set_ha_state("request_stop"),)),
     "HA is moving it": Refusal("reboot", "HA is moving", (set_ha_state("migrate"),)),
     "HA is relocating it": Refusal("reboot", "HA is moving", (set_ha_state("relocate"),)),
@@ -285,6 +288,12 @@ def test_a_reboot_that_is_over_holds_up_no_action(monkeypatch, action, state, ex
     reboot = add_task_at(NOW - START - 10, "qmreboot", 100, status=exit_status)
     _, cluster = try_action(monkeypatch, Refusal(action, "", (state, reboot)))
     assert len(cluster.posts) == 1
+
+
+def test_a_start_that_ha_queued_20_seconds_ago_is_not_sent_again(monkeypatch):
+    state = STOPPED, set_ha_state("started"), add_task_at(NOW - START - 22, "hastart", 100)
+    text, cluster = try_action(monkeypatch, Refusal("start", "", state))
+    assert ("so this call sent nothing" in text, cluster.posts) == (True, [])
 
 
 def test_a_running_reboot_is_joined_although_ha_is_stopping_the_guest(monkeypatch):

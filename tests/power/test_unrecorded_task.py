@@ -1,7 +1,10 @@
 """Test the errors that Proxmox raises if it cannot record the task of a power action."""
 
 import pytest
+from proxmoxer import ResourceException
 
+from src.models import ProxmoxError
+from tests.support.mock_guest import act
 from tests.support.outcomes import Outcome
 from tests.support.periods import build_recorded_call
 from tests.support.replay import load_recording
@@ -30,6 +33,15 @@ def test_a_start_on_a_full_root_disk_has_an_unknown_outcome(monkeypatch, caplog)
     )
     audit_lines = [line for line in caplog.messages if line.startswith("audit ")]
     assert "the outcome is unknown" in audit_lines[-1]
+
+
+def test_a_program_is_told_that_an_unrecorded_task_may_be_running(proxmox):
+    proxmox.add_machine(100, "pve1", status="stopped")
+    failure = ResourceException(500, "", "write to '/var/log/pve/tasks/active' failed")
+    proxmox.responses["nodes/pve1/qemu/100/status/start"] = failure
+    with pytest.raises(ProxmoxError, match="began but was not recorded") as caught:
+        act("start")
+    assert caught.value.lost
 
 
 @pytest.mark.parametrize("reason", ["Internal Server Error", ""])

@@ -284,6 +284,15 @@ def test_a_post_is_sent_once_to_one_address(
     assert other_node.sent == []
 
 
+def test_a_post_is_not_repeated_after_a_redirect_with_a_json_body(
+    cluster: Cluster, connect: Connect
+) -> None:
+    location = {"Location": f"/api2/json/{START_VM_PATH}"}
+    cluster.raw[f"/{START_VM_PATH}"] = respond(307, "", '{"data": null}', location)
+    assert capture_request_error(connect(), START_VM_PATH).lost
+    assert len(cluster.posts) == 1
+
+
 def test_a_power_request_that_could_not_connect_is_reported_as_not_sent(
     other_node: Cluster, connect: Connect, refusing_url: str
 ) -> None:
@@ -315,6 +324,9 @@ def test_a_post_that_only_resembles_a_power_action_is_not_sent(
         "nodes/pve1/x/100/status/start",
         "nodes/pve1/qemu/100/x/status/start",
         "nodes/pve1/qemu/100/agent/shutdown",
+        "nodes/pve1/qemu/100/status/suspend",
+        "nodes/pve1/qemu/100/status/resume",
+        "nodes/pve1/qemu/100/status/reset",
     ):
         with pytest.raises(ProxmoxError, match="never sends"):
             proxmox(path).post()

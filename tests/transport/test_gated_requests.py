@@ -122,6 +122,15 @@ def test_a_report_frees_the_node_only_after_failed_connections(node, paths, resp
     assert node.withholds(STORAGES) is is_withheld
 
 
+@pytest.mark.parametrize(("boot", "is_withheld"), [(-2, True), (40, False)])
+def test_only_a_boot_after_a_lost_request_has_ended_it(node, boot, is_withheld):
+    node.host.stop_pvestatd()
+    node.host.boot_time = node.host.clock.now + boot
+    node.send(POOLS, TIMEOUT)
+    node.sleep(100)
+    assert node.withholds(POOLS) is is_withheld
+
+
 def test_without_pvestatd_a_dropped_query_is_repeated_once_after_a_minute(node):
     node.host.stop_pvestatd()
     node.send(POOLS, DROPPED)

@@ -87,6 +87,12 @@ def test_the_secret_in_a_tasks_error_is_redacted(call, cluster):
     assert "mcp@pve!t=***" in call("list_infrastructure").text
 
 
+def test_each_copy_of_the_secret_in_a_response_is_redacted(configured, cluster):
+    log = "nodes/pve1/tasks/1/log"
+    cluster.rows[f"/{log}"] = [{"t": f"token={SECRET}"}] * 2
+    assert ProxmoxClient().api.get(log) == [{"t": "token=***"}] * 2
+
+
 def build_upid(user):
     return build_task("qmstart", user=user)["upid"]
 
