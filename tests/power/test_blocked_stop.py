@@ -3,6 +3,7 @@
 import pytest
 from proxmoxer import ResourceException
 
+from src.client import ProxmoxClient
 from src.models import KINDS, ProxmoxError
 from tests.support.mock_guest import TASKS_PATH, act, add_guest, build_task, hand_to_ha
 
@@ -47,6 +48,14 @@ def test_a_forced_stop_can_wait_for_the_shutdowns_of_other_guests(proxmox):
     message = act("stop").message
     assert "HA has not stopped the machine yet. An action waits while all HA workers" in message
     assert "ignores" not in message
+
+
+def test_the_advised_kill_names_the_guest_and_its_node(proxmox):
+    proxmox.add_machine(205, "pve2", type="lxc")
+    status = {"status": "running", "ha": {"managed": 1, "state": "stopped"}}
+    proxmox.responses["nodes/pve2/lxc/205/status/current"] = status
+    with pytest.raises(ProxmoxError, match="lxc-stop -n 205 --kill on pve2"):
+        ProxmoxClient().set_machine_state("pve2", 205, "start")
 
 
 def test_no_kill_is_advised_while_ha_would_start_the_guest_again(proxmox):

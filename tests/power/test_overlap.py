@@ -11,6 +11,7 @@ import pytest
 from src.client import ProxmoxClient
 from src.models import Action, PowerResult, ProxmoxError
 from src.settings import Settings
+from tests.support.certificates import serve_with_certificate_files
 from tests.support.cluster import Cluster, drop_connection
 from tests.support.patience.lifted_timeouts import HANG_TIMEOUT
 from tests.support.process import wait_for
@@ -133,6 +134,22 @@ def test_a_call_with_the_wrong_node_does_not_join(calls: Calls) -> None:
     for node, error in (("pve2", "is on pve1, not on pve2"), ("PVE1", "PVE1 does not exist")):
         with pytest.raises(ProxmoxError, match=error):
             calls.start("shutdown", node=node).result()
+
+
+@pytest.fixture
+def other_cluster(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
+    with serve_with_certificate_files(*_fakepve_pki) as cluster:
+        yield cluster
+
+
+def test_a_call_to_another_cluster_does_not_join(calls: Calls, other_cluster: Cluster) -> None:
+    other_cluster.pve.add_vm(100, "mail", status="running")
+    calls.start("shutdown")
+    calls.client = ProxmoxClient(replace(calls.client.settings, urls=(other_cluster.pve.url,)))
+    shutdown = calls.start("shutdown")
+    calls.release()
+    assert shutdown.result().name == "mail"
+    assert other_cluster.posts == [SHUTDOWN]
 
 
 def test_a_new_client_joins_the_action_even_if_its_sender_is_cancelled(calls: Calls) -> None:

@@ -247,12 +247,29 @@ def change_during_slow_checks(first_status, change):
 
 @pytest.mark.parametrize(
     ("change", "phrase"),
-    [({"lock": "backup"}, "lock"), ({"ha": {"managed": 1, "state": "migrate"}}, "HA is moving")],
+    [
+        ({"lock": "backup"}, "lock"),
+        ({"ha": {"managed": 1, "state": "migrate"}}, "HA is moving"),
+        ({"qmpstatus": "paused"}, "is paused"),
+    ],
 )
 def test_what_changes_during_slow_checks_is_refused(monkeypatch, change, phrase):
     state = (change_during_slow_checks("running", change),)
     text, cluster = try_action(monkeypatch, Refusal("reboot", "", state))
     assert (phrase in text, cluster.posts) == (True, [])
+
+
+def test_a_copy_is_refused_if_its_tasks_arrive_only_after_slow_checks(monkeypatch):
+    def lose_first_task_list(recorded):
+        rows = ensure_response(recorded, "/nodes/pve1/tasks?source=all")["data"]
+        path = "/nodes/pve1/tasks?source=all&vmid=100"
+        set_response(path, None, 595)(recorded)
+        own = [row for row in rows if row.get("id") == "100"]
+        recorded["after"] = [{"t": 1, "path": path, "status": 200, "data": own}]
+
+    faults = lose_first_task_list, delay_response(f"{VM}/pending", 2)
+    text, cluster = try_action(monkeypatch, REFUSALS["a copy"], *faults)
+    assert ("must stay off" in text, cluster.posts) == (True, [])
 
 
 def test_a_start_that_slow_checks_have_made_needless_is_not_refused(monkeypatch):
@@ -294,6 +311,13 @@ def test_a_start_that_ha_queued_20_seconds_ago_is_not_sent_again(monkeypatch):
     state = STOPPED, set_ha_state("started"), add_task_at(NOW - START - 22, "hastart", 100)
     text, cluster = try_action(monkeypatch, Refusal("start", "", state))
     assert ("so this call sent nothing" in text, cluster.posts) == (True, [])
+
+
+def test_a_vm_that_a_long_reboot_has_just_shut_down_is_not_reported_as_stopped(monkeypatch):
+    state = STOPPED, add_task_at(NOW - START - 121, "qmreboot", 100, seconds=120)
+    text, cluster = try_action(monkeypatch, Refusal("shutdown", "", state))
+    assert text.startswith("A reboot of VM 100 (web) on pve1 was already in progress")
+    assert cluster.posts == []
 
 
 def test_a_running_reboot_is_joined_although_ha_is_stopping_the_guest(monkeypatch):

@@ -107,13 +107,14 @@ def test_only_a_recent_resume_excuses_a_frozen_vm(proxmox, task_type, age):
 
 @pytest.mark.parametrize("action", ["shutdown", "reboot"])
 @pytest.mark.parametrize("state", ["traffic", "no RRD data", "just resumed"])
-def test_a_silent_balloon_alone_does_not_cost_a_vm_its_time(proxmox, action, state):
+def test_a_silent_balloon_alone_does_not_cost_a_vm_its_time(proxmox, monkeypatch, action, state):
     path = add_silent_vm(proxmox, action, netout=500 * (state == "traffic"))
     if state == "no RRD data":
         proxmox.responses[f"{path}/rrddata"] = FAILURE
     if state == "just resumed":
-        now = int(time.time())  # the task lasts, in case this computer is busy
-        resume = build_task("qmresume", "OK") | {"starttime": now - 2, "endtime": now + 300}
+        now = int(time.time())
+        monkeypatch.setattr("src.transport.api.Api.now", now)
+        resume = build_task("qmresume", "OK") | {"starttime": now - 4, "endtime": now - 3}
         proxmox.responses[TASKS_PATH] = [resume]
     act(action)
     assert get_sent_timeout(proxmox) == 600

@@ -89,6 +89,14 @@ def test_a_container_that_is_back_after_its_reboot_needs_no_second_task_list(run
     assert sum("/tasks?" in url for url in urls) == 1
 
 
+def test_a_program_is_told_that_an_action_without_a_status_may_have_been_carried_out(run):
+    shutdown = Action("shutdown", "qmshutdown", OLD_PROCESS)
+    shutdown.let_status_hang(at=0)
+    with pytest.raises(ProxmoxError, match="the outcome is unknown") as caught:
+        run(shutdown)
+    assert caught.value.lost
+
+
 def test_a_reboot_has_not_finished_while_the_old_process_runs(run):
     reboot = Action("reboot", "vzreboot", OLD_PROCESS, "lxc")
     reboot.end_task()

@@ -327,6 +327,7 @@ def test_a_post_that_only_resembles_a_power_action_is_not_sent(
         "nodes/pve1/qemu/100/status/suspend",
         "nodes/pve1/qemu/100/status/resume",
         "nodes/pve1/qemu/100/status/reset",
+        *(f"nodes/pve1/qemu/100/{name}" for name in ("config", "migrate", "snapshot", "template")),
     ):
         with pytest.raises(ProxmoxError, match="never sends"):
             proxmox(path).post()

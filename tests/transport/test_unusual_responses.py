@@ -59,6 +59,17 @@ def test_an_oversized_response_is_a_gap_and_the_next_call_works(configured, clus
     assert "exceeded" not in second["content"][0]["text"]
 
 
+def test_an_oversized_response_to_a_post_leaves_its_outcome_unknown(
+    configured, cluster, monkeypatch
+):
+    monkeypatch.setattr("src.transport.responses.MAX_RESPONSE_MIB", 1)
+    cluster.pve.add_vm(100, "web")
+    cluster.raw[f"{VM_LIST}/100/status/start"] = respond(200, "OK", " " * (len(MEBIBYTE) + 1))
+    with pytest.raises(ProxmoxError, match=r"the outcome is unknown.*exceeded the limit"):
+        act("start")
+    assert len(cluster.posts) == 1
+
+
 @pytest.mark.parametrize(
     "start",
     [b"HTTP/1.1 200 OK\r\nServer: ", b"HTTP/1.1 200 OK\r\nContent-Length: 99999\r\n\r\n"],
