@@ -83,7 +83,8 @@ def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Ma
     if not row:  # a stopped machine may have migrated, and is then no longer locked
         return replace(machine, lock_without_task=False)
     live = parse_live_status(row, moved)
-    is_stale = machine.lock_without_task and bool(live.lock)
+    # A task can have left another lock, as a hibernation does.
+    is_stale = machine.lock_without_task and live.lock == machine.lock
     return replace(
         moved, status=live.status, uptime=live.uptime, lock=live.lock, lock_without_task=is_stale
     )
