@@ -308,7 +308,8 @@ class _RunTracker:
         if self._is_duplicate(task):
             self.idle_tasks.add(task)
         elif self.current or self._suggests_unrecorded_run(task):
-            self._confirm_running(task, is_assumed=is_instant(task))
+            is_assumed = is_instant(task) and not self._is_in_bulk_shutdown(task)
+            self._confirm_running(task, is_assumed)
             request = self._lifetime.find_certain_request(task)
             self._end_run(task.start_time, Ending.BY_TASK, request or task)
             if self.runs[-1].is_assumed:
@@ -319,6 +320,14 @@ class _RunTracker:
         if task.operation is Operation.ROLLBACK:  # a snapshot with memory resumes the VM
             self._last_rollback = task.start_time
             self.may_run_since = task.start_time
+
+    def _is_in_bulk_shutdown(self, stop: Task) -> bool:
+        """A bulk shutdown skips stopped machines (`create_stop_worker` in API2/Nodes.pm)."""
+        time = stop.start_time
+        return any(
+            job.type == "stopall" and job.user == stop.user and job.overlaps(time, time)
+            for job in self._history.list_jobs(stop.node)
+        )
 
     def _is_duplicate(self, stop: Task) -> bool:
         """Whether another task at the same time stopped the machine."""

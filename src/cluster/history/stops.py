@@ -8,7 +8,8 @@ If a node has forgotten a machine's start, the crash that followed is found only
 is still off.
 
 A VM's stop of at most a second does not prove a run, because the stop of a stopped VM ends with OK
-too. RRD rows that end at the last stop count like a start on record, however coarse they are.
+too. RRD rows that end at the last stop count like a start on record, if they are not coarse and
+the VM is still off.
 """
 
 import math
@@ -20,7 +21,7 @@ from typing import NamedTuple
 
 from ...models import HIBERNATION_LOCK, Machine
 from ...text.period import Span
-from ...text.times import DAY, HOUR
+from ...text.times import DAY, HOUR, WEEK
 from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import (
@@ -325,12 +326,16 @@ def _fetch_stops(
     now = history.reader.now
     results = []
     unverified = []
+    # Each costs a request, and older rows are too coarse to confirm a stop.
+    confirmable = [run for _, run in runs if run.is_assumed and run.end > now - WEEK]
+    if len(confirmable) > MAX_EARLIER_STOPS:
+        confirmable = []
     for machine, run in runs:
         stop = _fetch_stop_by_task(history, machine, run)
-        if run.is_assumed or _may_have_stopped_without_task(stop, now):
+        if run in confirmable or _may_have_stopped_without_task(stop, now):
             unverified.append(stop)
         else:
-            results.append(stop)
+            results.append(stop._replace(is_only_request=run.is_assumed))
     queries = [_fetch_query(history, stop, timeframes) for stop in unverified]
     windows = fetch_stop_windows(history.reader, queries, timeframes)
     for stop, window in zip(unverified, windows, strict=True):
@@ -338,7 +343,7 @@ def _fetch_stops(
         if not stop.time or (ends_earlier and _may_have_stopped_without_task(stop, now)):
             results.append(_fetch_stop_without_task(history, stop, window))
         else:
-            ends_at_stop = window.time and window.metrics_end + RRD_TOLERANCE >= stop.time
+            ends_at_stop = window.is_precise and window.metrics_end + RRD_TOLERANCE >= stop.time
             results.append(stop._replace(is_only_request=stop.run.is_assumed and not ends_at_stop))
     return results
 

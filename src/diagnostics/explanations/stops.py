@@ -1,6 +1,7 @@
 """Descriptions of who or what stopped a machine."""
 
 import math
+from collections.abc import Sequence
 
 from ...cluster.history.lifetimes import format_user
 from ...cluster.history.stop_times import StopWindow
@@ -33,20 +34,23 @@ STOP_VERBS = {
 }
 
 
-def explain_stop(reader: ClusterReader, stop: Stop, reads_log: bool = False) -> str:
+def explain_stop(
+    reader: ClusterReader, stop: Stop, reads_log: bool = False, group: Sequence[Stop] = ()
+) -> str:
     """Describe who or what stopped a machine, or return "" if that is unknown.
 
     The text omits the machine's name, so that one sentence can cover several machines.
 
     Callers put the text after a colon. Example: shut down by ops@pve
 
-    Only with `reads_log` can the text say that a shutdown killed a VM.
+    Only with `reads_log` can the text say that a shutdown killed a VM. A `group` has stops
+    that differ only in their machines and times.
     """
     node = stop.run.node
     was_killed = bool(reads_log and stop.task and fetch_kill_line(reader, stop.task))
     if stop.task and stop.is_only_request:
-        request = stop.task.type_info.phrase.format("the guest")
-        when = reader.fetch_time_formatter().format_when(stop.time)
+        request = stop.task.type_info.phrase.format("each guest" if group[1:] else "the guest")
+        when = reader.fetch_time_formatter().format_when(stop.time, *(s.time for s in group))
         clauses = [f"{format_user(stop.task, stop.machine)} asked to {request} {when}"]
     else:
         clauses = [_describe_cause(stop, was_killed)]

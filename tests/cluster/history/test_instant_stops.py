@@ -2,10 +2,11 @@
 
 import pytest
 
-from tests.support.events import add_rrd_gap, add_task_at, forget_tasks_before, set_boot_time
+from tests.support.events import ROOT, add_rrd_gap, add_task_at, forget_tasks_before, set_boot_time
 from tests.support.faults import PVE3_OFFLINE
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.periods import replay_state
+from tests.support.replay import record_requests
 from tests.support.stopped_vm import LONG_RUN, list_problems_of_vm, set_metrics_until
 from tests.support.tasks import DAY, HOUR
 
@@ -89,6 +90,40 @@ def test_old_metrics_that_end_before_the_stop_neither_confirm_nor_refute_it(ask_
     assert not list_problems_of_vm(answer)
 
 
+def test_coarse_metrics_do_not_show_the_effect_of_a_stop(ask_about_vm, monkeypatch):
+    urls = record_requests(monkeypatch)
+    metrics = set_metrics_until(-48 * DAY, 8, timeframes=("day", "week", "month", "year"))
+    answer = ask_about_vm(*CLONE, add_stop(-45 * DAY), *metrics)
+    assert "asked to force-stop" in get_row(answer)["stopped_by"]
+    assert not [url for url in urls if "/100/rrddata" in url]
+
+
+def test_too_many_stops_are_not_confirmed(ask, monkeypatch):
+    monkeypatch.setattr("src.cluster.history.stops.MAX_EARLIER_STOPS", 0)
+    state = *FORGOTTEN_START, add_stop(-3 * DAY), *set_metrics_until(-3 * DAY)
+    assert "asked to force-stop" in ask(*state, tool="list_machines", name="100").text
+
+
+def test_requests_of_one_user_share_a_line(ask):
+    second = (
+        set_machine("qemu/103", status="stopped"),
+        add_task_at(0, "qmstop", 103, BOB, seconds=1),
+    )
+    assert (
+        f"are set to start at boot, but are stopped: {BOB} asked to force-stop each guest between "
+        "17:00 and 18:00 ("
+    ) in ask(*CLONE, add_stop(), *second).text
+
+
+def test_a_bulk_shutdown_asks_only_running_vms(ask_about_vm):
+    bulk = add_task_at(-HOUR, "stopall", user=ROOT, seconds=5)
+    shutdown = add_task_at(-HOUR + 1, "qmshutdown", 100, ROOT, seconds=1)
+    assert (
+        "in a bulk shutdown"
+        in get_row(ask_about_vm(*FORGOTTEN_START, bulk, shutdown))["stopped_by"]
+    )
+
+
 def test_metrics_that_end_in_a_gap_do_not_show_the_effect_of_a_later_stop(ask_about_vm):
     gap = add_rrd_gap("pve1/qemu/100", -5 * HOUR, DAY, {})
     answer = ask_about_vm(*FORGOTTEN_START, add_stop(), gap)
@@ -135,7 +170,9 @@ def test_an_instant_stop_does_not_turn_metrics_into_running_time(ask_about_vm, s
 def test_an_instant_stop_before_the_first_start_is_no_restart(ask):
     stops = [add_stop(-hours * HOUR) for hours in range(1, 12)]
     starts = [add_task_at(-hours * HOUR + 5, "qmstart", 100) for hours in range(1, 12)]
-    assert "again and again: VM 100 (web) 10 times" in ask(*stops, *starts).text
+    assert (
+        "again and again in the last 24 hours: VM 100 (web) 10 times" in ask(*stops, *starts).text
+    )
 
 
 @pytest.mark.parametrize(("seconds", "has_run"), [(1, False), (2, True)])

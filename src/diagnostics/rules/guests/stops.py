@@ -236,7 +236,9 @@ def _check_requested_stops(reader: ClusterReader, stops: list[Stop]) -> Iterator
         stops = stops[:MAX_ONBOOT_LOOKUPS]
     onboot_ids = fetch_onboot_ids(reader, (stop.machine for stop in stops))
     stops = [stop for stop in stops if stop.machine.vm_id in onboot_ids]
-    for cause, group in group_by(stops, lambda stop: explain_stop(reader, stop)).items():
+    groups = group_by(stops, lambda stop: explain_stop(reader, stop._replace(time=stops[0].time)))
+    for group in groups.values():
+        cause = explain_stop(reader, group[0], group=group)
         machines = [stop.machine for stop in group]
         names = join_machine_names(machines)
         when = reader.fetch_time_formatter().format_when(*(stop.time for stop in group))
