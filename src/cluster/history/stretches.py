@@ -55,7 +55,9 @@ def probe_safe_to_request(reader: ClusterReader, path: str, timeframe: str) -> b
     if timeframe != "year" or node in reader.reporting:
         return True
     since = reader.now - MAX_TASK_AGE_FOR_YEAR
-    if any(t.node == node and t.start_time > since for t in reader.fetch_list(CLUSTER_TASKS)):
+    # A node whose pvestatd is dead still runs tasks.
+    tasks = reader.fetch_list(CLUSTER_TASKS) if node in reader.offline else []
+    if any(task.node == node and task.start_time > since for task in tasks):
         return True
     month = reader.fetch_list(build_stretches_endpoint(f"nodes/{node}", "month"))
     return any(stretch.is_running is not None for stretch in month)

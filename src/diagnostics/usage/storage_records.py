@@ -1,9 +1,9 @@
 """Fetches the maxima in the storages' RRD data for a period, with one request per storage.
 
-Each node has its own rows of a storage, and only that node serves them. pvedaemon reads them from a
-local file, so a dead mount cannot hold up the request. A storage that has been disabled or removed
-since the period is left out. A disabled one for backups is a gap, because a hook may enable it for
-each run.
+Each node has its own rows of a storage, and only that node serves them, two requests at a time.
+pvedaemon reads them from a local file, so a dead mount cannot hold up the request. A storage that
+has been disabled or removed since the period is left out. A disabled one for backups is a gap,
+because a hook may enable it for each run.
 """
 
 from collections.abc import Collection
@@ -11,6 +11,7 @@ from functools import partial
 from itertools import starmap
 from typing import NamedTuple
 
+from ...cluster.history.stretches import probe_safe_to_request
 from ...cluster.nodes.nodes import fetch_unresponsive_nodes
 from ...cluster.parsing import parse_storage
 from ...cluster.storage.storages import NODE_STORAGE, TYPES_WITHOUT_SIZE, fetch_node_storages
@@ -104,8 +105,11 @@ def _explain_obstacle(
         return "offline" if node in reader.offline else "the node does not respond"
     # A file that has not been written for a year gives an empty row for each minute of the year,
     # which costs a worker of pvedaemon 270 MiB.
-    if storage.active is False and _fetch_timeframe(reader, node, period) == "year":
+    timeframe = _fetch_timeframe(reader, node, period)
+    if storage.active is False and timeframe == "year":
         return INACTIVE
+    if not probe_safe_to_request(reader, f"nodes/{node}", timeframe):
+        return "the node reports no metrics"
     return ""
 
 

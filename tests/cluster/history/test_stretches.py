@@ -86,3 +86,11 @@ def test_a_long_period_is_read_for_a_node_that_ran_in_the_last_months(ask, monke
     answer = ask(*lose_pve3(*state), tool="list_machines", name="400", since="90d")
     assert "past usage" not in answer.text
     assert find_years_of_pve3(urls) == {"pve3", "pve3/qemu/400"}
+
+
+def test_the_tasks_of_a_node_without_metrics_do_not_allow_any_year(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    silent = set_row("/nodes", "node", "pve3", status="unknown")
+    answer = ask(*lose_pve3(399, 1), silent, since="90d")
+    assert "on pve3: the node reports no metrics" in answer.text
+    assert not [url for url in urls if "/pve3/" in url and "timeframe=year" in url]
