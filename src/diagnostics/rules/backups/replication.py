@@ -62,6 +62,7 @@ def check_replication(context: RuleContext) -> Iterator[Finding]:
             _explain_jobs(reader, state, group, errors.get(_build_path(group[0]), "")),
             _describe_failover(startable, reader.now),
             _describe_failover_without_sync(startable),
+            _describe_missing_disks([r for r in group if r not in startable]),
             NEXT_STEPS[state],
             _list_other_machines(group[MAX_NAMES:]),
             separator=" ",
@@ -142,6 +143,12 @@ def _describe_failover_without_sync(replicas: list[StaleReplica]) -> str:
         if replica.is_used_by_ha and replica.last_sync == 0
     )
     return targets and f"In a failover, HA would find old data or none for {targets}."
+
+
+def _describe_missing_disks(replicas: list[StaleReplica]) -> str:
+    """The overview of a period does not show the warning of `check_ha_disks`."""
+    targets = join_truncated(f"{r.machine.short} on {_format_target(r)}" for r in replicas)
+    return targets and f"In a failover, a missing disk would keep HA from starting {targets}."
 
 
 def _format_target(replica: StaleReplica) -> str:

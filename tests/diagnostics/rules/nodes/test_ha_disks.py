@@ -345,6 +345,12 @@ def test_a_target_that_lacks_a_disk_is_not_said_to_have_old_data_or_none(ask):
     assert find_problems(answer, "HA would find old data or none for VM 100 (web) on pve3.")
 
 
+def test_a_period_without_the_warning_still_names_the_missing_disk(ask):
+    text = ask(*fail_replication(), *move_disk_to_storage_on("pve1", "pve3"), since="2d").text
+    assert MAY_MOVE not in text
+    assert "a missing disk would keep HA from starting VM 100 (web) on pve2." in text
+
+
 def test_the_sentence_on_old_data_stays_if_the_disks_are_unknown(ask):
     state = *fail_replication(), *move_disk_to_storage_on("pve1")
     answer = ask(*state, fail("/nodes/pve1/qemu/100/config?current=1"))
