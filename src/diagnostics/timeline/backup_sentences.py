@@ -113,7 +113,8 @@ def _format_run_times(formatter: NameFormatter, line: Line) -> str:
         return f" in these runs: {_format_runs(formatter, line)}"
     text = _format_nodes(formatter, line)
     if _format_run_count(line):
-        time = line.last_time
+        # In a list of some machines, an entry has the time of their turn within the task.
+        time = max(entry.task.start_time for entry in line.entries if entry.task)
         day = "today " if formatter.is_today(time) else ""
         latest = [entry for entry in line.entries if entry.time >= time - MAX_BURST_INTERVAL]
         text += f"; the last of these runs began {day}{formatter.times.format_moment(time)}"

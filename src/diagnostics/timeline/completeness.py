@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from ...cluster.history.boots import Prelude
-from ...cluster.history.runs import list_backup_jobs
+from ...cluster.history.runs import Ending, fetch_runs, list_backup_jobs
 from ...cluster.tasks.task import ROOT_USER
 from .action import BackupAction, MachineEvent, NodeEvent
 from .entry import Entry, InferredEvent
@@ -63,9 +63,13 @@ def _collect_omissions(
     scope: TimelineScope, all_entries: list[Entry], unlisted: list[Entry]
 ) -> _Omissions:
     unread_backups = [e for e in all_entries if e.type == "vzdump" and not e.backup]
+    # A timeline of some machines drops an old job once its log shows that it failed as a whole.
+    failed_jobs = [
+        e for e in all_entries if e.backup and e.backup.error and not is_in_scope(scope, e)
+    ]
     steps = [*(entry, *entry.subtasks) for entry in all_entries]
     return _Omissions(
-        entries=unlisted + [*backup.subtasks for backup in unread_backups],
+        entries=unlisted + failed_jobs + [*backup.subtasks for backup in unread_backups],
         boots=[entry for entry in all_entries if entry.boot and not is_in_scope(scope, entry)],
         crash_stops=[step for step in steps if step.type in CRASH_STOP_TYPES],
     )
@@ -157,5 +161,9 @@ def _may_lack_stops(
         return True  # that machine may have stopped by itself, before its node
     if scope.reader.timeouts:
         return True  # without its RRD data, any stop can be missing
-    # A stop after which HA restarted the machine appears only as that restart.
-    return any(scope.machines[entry.vm_id].managed for entry in line.entries if entry.vm_id)
+    machines = [scope.machines[vm_id] for vm_id in {e.vm_id for e in line.entries if e.vm_id}]
+    runs = [*fetch_runs(scope.history, machine) for machine in machines]
+    ended = sum(r.ending is Ending.NO_TASK and r.start < end and r.end > start for r in runs)
+    # A stop before a boot needs RRD data, and one after which HA restarted the machine appears only
+    # as that restart.
+    return ended > len(line.entries) or any(machine.managed for machine in machines)

@@ -319,3 +319,10 @@ def test_the_good_runs_of_merged_jobs_are_listed_whichever_job_failed(ask, faile
     others = [add_task_at(-n, "qmsnapshot", 100, f"user{n}@pve") for n in range(30)]
     (line,) = (line for line in ask(*runs, *others, since="4d").data["done"] if "jobs" in line)
     assert "ended with OK in these runs: " in line
+
+
+def test_a_run_begins_with_its_task_and_not_with_a_listed_machines_turn(ask_in_the_morning):
+    starts = [LAST_NIGHT - n * DAY for n in range(3)]
+    runs = [add_backup_task(start, *range(1, 31), *PVE1_MACHINES) for start in starts]
+    text = ask_in_the_morning(*runs, since="7d", status="running").text
+    assert "the last of these runs began on Thu at 20:00" in text

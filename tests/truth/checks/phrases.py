@@ -266,7 +266,7 @@ NO_CLAIM = (
     r".*: not requested, because this call had used up its time$",
     UNCHECKED_KILLS,
     r"only \d+ logs were read, which leaves out \d+ shutdowns?",
-    r"^Privileged: ",
+    r"^Privileged: |^Configured disk size: .*",
     r"^Guests' memory: .*|^HA manages \d+ of these running guests.*|^\d+ running containers? use.*",
     r"^Storage .* the disks of all its guests are configured with .*",
     r"^Stopped guests and templates are counted.*",
