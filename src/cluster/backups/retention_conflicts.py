@@ -10,8 +10,9 @@ Known limits:
 
 - No conflict is found for the loss of backups within a day, for a rare job's finer counts other
   than a lone Keep Last, or for Keep Weekly 1 beside a job that prunes nothing.
-- Neither is one found for some losses of over half: with Keep Hourly on a schedule for a part of
-  the day, or if two jobs of similar intervals, such as nights and workdays, have only Keep Last.
+- A reach is an estimate from the most frequent job's runs. Keep Last counts those of all jobs, and
+  Keep Hourly skips the hours without one, so either can lose over half without a conflict.
+- A job that is disabled, or whose date has passed, is ignored. "Run now" still lets it prune.
 - Two storages on one path count as different targets. A job that names no storage is compared only
   with other such jobs, by their own retentions.
 - A guest that the token cannot see links no jobs.
@@ -119,12 +120,12 @@ def fetch_retention_conflicts(
 
 
 def _has_expired(job: BackupJobRow) -> bool:
-    """A job in vzdump.cron has no next run either, but its schedule cannot have a date."""
-    return not job.get("next-run") and bool(re.search(r"\d-\d", str(job.get("schedule"))))
+    """A job in vzdump.cron has no next run either, but its schedule cannot have a year."""
+    return not job.get("next-run") and bool(re.search(r"\d{4}", str(job.get("schedule"))))
 
 
 def _probe_schedule_failed(reader: ClusterReader, job: BackupJobRow) -> bool:
-    endpoints = build_schedule_endpoints(job)
+    endpoints = [] if protects_backups(job) else build_schedule_endpoints(job)
     return bool(endpoints) and all(map(reader.fetch_error, endpoints))
 
 

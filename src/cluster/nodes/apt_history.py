@@ -15,7 +15,7 @@ import re
 from collections.abc import Collection
 from dataclasses import replace
 from enum import Enum, auto
-from functools import partial
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from ...models import ProxmoxError
@@ -38,6 +38,7 @@ MAIN_PACKAGE = re.compile(
     r"|pve-edk2-firmware|libpve-storage-perl|zfsutils-linux|ceph|corosync"
 )
 MAX_OTHER_CHANGES = 3  # that are named for a run without main packages
+CHANGE_FIELDS = ("package", "action", "old-version", "new-version")
 MAX_NAME_CHARS = 60
 # With the usual timeout, because the first request for a path sets that of the whole call.
 STATUS = replace(NODE_STATUS, gap_label=NO_GAP)
@@ -81,7 +82,7 @@ class AptRun(NamedTuple):
 
     @property
     def installs_main_package(self) -> bool:
-        return any(c.new_version and MAIN_PACKAGE.fullmatch(c.package) for c in self.changes)
+        return any(change.new_version and _is_main(change.package) for change in self.changes)
 
     @property
     def is_unresolved(self) -> bool:
@@ -139,8 +140,9 @@ def _probe_any_node_has_history(reader: ClusterReader) -> bool:
 
 
 def _fetch_version(reader: ClusterReader, node: str) -> tuple[int, ...]:
-    """Return the version of a node's pve-manager, or () if it is unknown."""
-    return parse_version(reader.fetch_dict(STATUS, node).get("pveversion"))[:3]
+    """Return the version of a node's pve-manager, or () if it is unknown after a short wait."""
+    status = reader.peek(STATUS, node)
+    return parse_version(status.get("pveversion"))[:3] if isinstance(status, dict) else ()
 
 
 def _parse_runs(node: str, data: object) -> list[AptRun]:
@@ -171,10 +173,19 @@ def _parse_result(row: Row) -> AptResult:
 
 
 def _parse_named_changes(packages: list[Row]) -> tuple[PackageChange, ...]:
-    main = [row for row in packages if MAIN_PACKAGE.fullmatch(str(row.get("package")))]
-    keys = ("package", "action", "old-version", "new-version")
+    main = [row for row in packages if _is_main(str(row.get("package")))]
     changes = {
-        PackageChange(*(sanitize(row.get(key) or "", MAX_NAME_CHARS) for key in keys))
+        _parse_change(*(str(row.get(key) or "") for key in CHANGE_FIELDS))
         for row in main or packages[:MAX_OTHER_CHANGES]
     }
     return tuple(sorted(changes))
+
+
+@lru_cache(maxsize=4096)  # all nodes have the same packages
+def _is_main(package: str) -> bool:
+    return bool(MAIN_PACKAGE.fullmatch(package))
+
+
+@lru_cache(maxsize=1024)  # and the same upgrades
+def _parse_change(*fields: str) -> PackageChange:
+    return PackageChange(*(sanitize(field, MAX_NAME_CHARS) for field in fields))

@@ -84,7 +84,7 @@ def explain_unresolved_apt_run(reader: ClusterReader, node: str) -> list[str]:
 
 
 def _fetch_recent_runs(reader: ClusterReader, nodes: Collection[str]) -> list[AptRun]:
-    end = reader.now + DAY  # a node's clock or time zone can be wrong
+    end = reader.now + 365 * DAY  # a node's clock can be ahead
     return fetch_apt_runs(reader, nodes, Span(reader.now - RECENT_DAYS * DAY, end))
 
 

@@ -2,7 +2,8 @@
 
 The node kills a guest after its `down=` or three minutes (`stopall` in PVE/API2/Nodes.pm). HA kills
 a VM after a minute, but no container. A guest without such a task on record is not named, and
-neither is one whose last shutdown was short because it was killed after a shorter timeout.
+neither is one whose last shutdown was short because it was killed after a shorter timeout, or
+because it was a retry that followed a long, failed one.
 """
 
 from typing import NamedTuple

@@ -274,6 +274,11 @@ def test_a_slow_status_does_not_cost_a_lookup_the_runs_of_a_former_node(list_run
     assert list_runs(run, migration, slow, **PERIOD_CALLS["lookup"])
 
 
+def test_a_run_by_a_clock_that_is_ahead_is_shown(list_runs):
+    (line,) = list_runs(add_run(-3 * DAY, status="failed"), **REBOOT_ADVICE)
+    assert "by a clock that is ahead" in line
+
+
 @pytest.mark.parametrize("start", [None, 10**15])
 def test_a_run_without_a_plausible_start_hides_no_other(list_runs, start):
     row = build_run(NOW, "ceph", status="failed") | {"start-time": start}

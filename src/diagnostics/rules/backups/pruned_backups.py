@@ -85,8 +85,9 @@ def _describe_uncompared_jobs(jobs: list[BackupJob], names: JobNames) -> str:
     if not jobs:
         return ""
     return (
-        f"Also check {_format_all_jobs(jobs, names)}, which could not be compared. Any job that "
-        "prunes the same backups needs its counts raised too, or the change can delete more."
+        f"Also check {_format_all_jobs(jobs, names)}, which could not be compared (a retention "
+        "can come from /etc/vzdump.conf). Any job that prunes the same backups needs at least "
+        "the new counts too, or more backups can be lost."
     )
 
 

@@ -14,8 +14,9 @@ NIGHTLY = {"schedule": "21:00"}
 WEEKLY = {"schedule": "thu 21:00", "every": 7 * DAY}
 HOURLY = {"schedule": "hourly", "every": HOUR}
 UNCOMPARED = (
-    'Also check job "C", which could not be compared. Any job that prunes the same backups needs '
-    "its counts raised too, or the change can delete more."
+    'Also check job "C", which could not be compared (a retention can come from /etc/vzdump.conf). '
+    "Any job that prunes the same backups needs at least the new counts too, or more backups can "
+    "be lost."
 )
 
 
@@ -146,7 +147,7 @@ QUIET_STATES = {
         {"node": "pve1", "vmid": "100,300"}, {"node": "pve2", "vmid": "100,300"}
     ),
     "other guests": add_jobs({}, {"vmid": "101"}),
-    "B's date has passed": add_jobs({}, {"schedule": "2025-12-24 03:00", "next-run": 0}),
+    "B's date has passed": add_jobs({}, {"schedule": "2025-*-01 03:00", "next-run": 0}),
     "B is disabled": add_jobs({}, {"enabled": 0}),
     "A protects its backups": add_jobs({"protected": 1}),
     "B counts only A's backups": add_jobs(WEEKLY | keep(last=4), keep(last=7) | {"protected": 1}),

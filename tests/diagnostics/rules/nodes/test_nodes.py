@@ -154,6 +154,8 @@ HEALTHY_SCENARIOS = [
         use_health_recording("services", "as found"),
         use_health_recording("certificates", "the certificates that Proxmox made"),
         use_health_recording("updates", "healthy"),
+        # That node really had this package only unpacked.
+        set_row("/nodes/pve1/apt/versions", "Package", "zfsutils-linux", CurrentState="Installed"),
         use_health_recording("users", "all users"),
     ),
     infrastructure_scenario("services: a service that is disabled has failed", CHRONY_FAILED),
