@@ -157,6 +157,14 @@ def _probe_reports_uptimes(reader: ClusterReader, node: str) -> bool:
     return not reader.pvestatd.probe_overdue(node)
 
 
+def has_bulk_shutdown(history: TaskHistory, node: str, user: str, time: float) -> bool:
+    """Whether a user's bulk shutdown was running on a node at a time."""
+    return any(
+        job.type == "stopall" and job.user == user and job.overlaps(time, time)
+        for job in history.list_jobs(node)
+    )
+
+
 @once_per_call
 def list_backup_jobs(history: TaskHistory, node: str) -> list[Task]:
     """Return a node's backup tasks for several machines, oldest first."""
@@ -308,7 +316,10 @@ class _RunTracker:
         if self._is_duplicate(task):
             self.idle_tasks.add(task)
         elif self.current or self._suggests_unrecorded_run(task):
-            is_assumed = is_instant(task) and not self._is_in_bulk_shutdown(task)
+            # A bulk shutdown skips stopped machines (`create_stop_worker` in API2/Nodes.pm).
+            is_assumed = is_instant(task) and not has_bulk_shutdown(
+                self._history, task.node, task.user, task.start_time
+            )
             self._confirm_running(task, is_assumed)
             request = self._lifetime.find_certain_request(task)
             self._end_run(task.start_time, Ending.BY_TASK, request or task)
@@ -320,14 +331,6 @@ class _RunTracker:
         if task.operation is Operation.ROLLBACK:  # a snapshot with memory resumes the VM
             self._last_rollback = task.start_time
             self.may_run_since = task.start_time
-
-    def _is_in_bulk_shutdown(self, stop: Task) -> bool:
-        """A bulk shutdown skips stopped machines (`create_stop_worker` in API2/Nodes.pm)."""
-        time = stop.start_time
-        return any(
-            job.type == "stopall" and job.user == stop.user and job.overlaps(time, time)
-            for job in self._history.list_jobs(stop.node)
-        )
 
     def _is_duplicate(self, stop: Task) -> bool:
         """Whether another task at the same time stopped the machine."""

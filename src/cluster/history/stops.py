@@ -59,6 +59,7 @@ from .runs import (
     fetch_backups,
     fetch_backups_during,
     fetch_runs,
+    has_bulk_shutdown,
     is_instant,
     list_backup_jobs,
 )
@@ -382,12 +383,11 @@ def _fetch_stop_by_task(history: TaskHistory, machine: Machine, run: Run) -> Sto
     stop = Stop(
         machine, run, StopCause.BY_TASK, _find_end_of_shutdown(history, machine, time), task
     )
-    for job in history.list_jobs(run.node):
-        if job.type == "stopall" and job.user == task.user and job.overlaps(time, time):
-            boot_time = fetch_boot_time_after_step(history, task)
-            stop = stop._replace(cause=StopCause.IN_BULK, node_boot_time=boot_time)
-            return _add_range_of_failed_shutdown(stop, task) if task.failed and boot_time else stop
-    return stop
+    if not has_bulk_shutdown(history, run.node, task.user, time):
+        return stop
+    boot_time = fetch_boot_time_after_step(history, task)
+    stop = stop._replace(cause=StopCause.IN_BULK, node_boot_time=boot_time)
+    return _add_range_of_failed_shutdown(stop, task) if task.failed and boot_time else stop
 
 
 def _add_range_of_failed_shutdown(stop: Stop, task: Task) -> Stop:
