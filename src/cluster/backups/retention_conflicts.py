@@ -30,8 +30,15 @@ from typing import NamedTuple
 from ...models import Machine
 from ...text.times import DAY, HOUR, WEEK
 from ...transport.reader import ClusterReader
+from ...transport.storage_config import STORAGE_CONFIGS
 from ..tasks.backup_targets import LOCAL_AS_DEFAULT, Target
-from .backups import BackupJob, BackupJobRow, build_schedule_endpoints, job_includes_machine
+from .backups import (
+    BackupJob,
+    BackupJobRow,
+    build_schedule_endpoints,
+    get_job_target,
+    job_includes_machine,
+)
 from .retention import (
     KEEP_ALL,
     Retention,
@@ -72,8 +79,9 @@ class RetentionConflict(NamedTuple):
     Attributes:
         machines: The selected machines that have a conflict.
         jobs: The jobs of all linked groups, beginning with those of `machines`.
-        advice: The new retention of each job that must change. Empty if the request for a schedule
-            has failed, because all jobs could then get an hourly job's count.
+        advice: The new retention of each job that must change. Empty if the request for a job's
+            schedule or retention has failed. Other jobs could then get an hourly job's count, or
+            counts that lose backups beside the unread ones.
         uncompared: The jobs that may prune the same backups, for which nothing can be advised.
     """
 
@@ -112,7 +120,7 @@ def fetch_retention_conflicts(
             machines = [*conflicting[group] for group in groups]
             machines.sort(key=lambda machine: machine.vm_id)
             linked_jobs = _list_jobs(groups + linked)
-            has_gap = any(_probe_schedule_failed(reader, job.row) for job in linked_jobs)
+            has_gap = any(_probe_request_failed(reader, job.row) for job in linked_jobs)
             advice = {} if has_gap else _advise(linked, policies)
             uncompared = _fetch_uncompared_jobs(reader, jobs, linked_jobs)
             conflicts.append(RetentionConflict(machines, linked_jobs, advice, uncompared))
@@ -124,7 +132,10 @@ def _has_expired(job: BackupJobRow) -> bool:
     return not job.get("next-run") and bool(re.search(r"\d{4}", str(job.get("schedule"))))
 
 
-def _probe_schedule_failed(reader: ClusterReader, job: BackupJobRow) -> bool:
+def _probe_request_failed(reader: ClusterReader, job: BackupJobRow) -> bool:
+    """Whether a job's retention or interval is unknown only in this call."""
+    if not fetch_retention(reader, job):
+        return bool(get_job_target(job).storage and reader.fetch_error(STORAGE_CONFIGS))
     endpoints = [] if protects_backups(job) else build_schedule_endpoints(job)
     return bool(endpoints) and all(map(reader.fetch_error, endpoints))
 

@@ -131,9 +131,8 @@ def _fetch_node_runs(
 
 
 def _probe_any_node_has_history(reader: ClusterReader) -> bool:
-    """Judge by the node that we connect to, and those whose status the call has requested."""
+    """Judge by the nodes whose status the call has requested, such as the one we connect to."""
     nodes = [node for node in reader.online if reader.has_requested(STATUS, node)]
-    nodes += filter(None, [reader.fetch_serving_node()])
     newest = max((_fetch_version(reader, node) for node in nodes), default=())
     # Without Sys.Audit, the token sees no node's status.
     return (newest or parse_version(reader.fetch_dict(VERSION).get("version"))) >= FIRST_VERSION
@@ -152,7 +151,7 @@ def _parse_runs(node: str, data: object) -> list[AptRun]:
             node,
             start_time,
             parse_int(row.get("end-time")) or 0,
-            _parse_result(row),
+            _parse_result(row, is_last=index == 0),
             len(packages := parse_rows(row.get("packages"))),
             _parse_named_changes(packages),
             is_last=index == 0,
@@ -162,14 +161,14 @@ def _parse_runs(node: str, data: object) -> list[AptRun]:
     ]
 
 
-def _parse_result(row: Row) -> AptResult:
+def _parse_result(row: Row, is_last: bool) -> AptResult:
     if row.get("error") is not None:
         return AptResult.FAILED
     if row.get("end-time") is not None:
         return AptResult.SUCCEEDED
-    if row.get("running") is None:
+    if is_last and row.get("running") is None:  # APT's lock allows only one run at a time
         return AptResult.RUNNING_OR_INTERRUPTED
-    return AptResult.RUNNING if parse_bool(row["running"]) else AptResult.INTERRUPTED
+    return AptResult.RUNNING if parse_bool(row.get("running")) else AptResult.INTERRUPTED
 
 
 def _parse_named_changes(packages: list[Row]) -> tuple[PackageChange, ...]:

@@ -1,7 +1,7 @@
 """Text about package upgrades. An upgrade is never presented as the cause of anything.
 
-APT's runs are sentences, and no events of the timeline, whose notes on an empty period must stay.
-A repair leaves no record, so a failed run is only a fact, and no problem.
+APT's runs are not events of the timeline, because events would suppress the notes on an empty
+period. A repair leaves no record, so a failed run is reported as a fact, not as a problem.
 """
 
 from collections.abc import Collection
@@ -44,7 +44,11 @@ MORE_RUNS_HINT = (
 
 
 def describe_incomplete_packages(node: str, names: list[str]) -> str:
-    """dpkg skips a half-installed package without an error, and apt upgrade is unsafe here."""
+    """Warn of incomplete packages, and give the steps that repair them.
+
+    dpkg --configure skips a half-installed package without an error, so APT has to follow. The
+    command is named because apt upgrade is unsafe on Proxmox VE.
+    """
     return (
         f"Not completely installed on {node}: {join_truncated(names)}. Do not reboot the node "
         "until its upgrade has finished and dpkg --audit there lists no incomplete package. If no "

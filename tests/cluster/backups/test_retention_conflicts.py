@@ -96,6 +96,10 @@ ADVICE_BY_JOBS = {
         [("nightly", {"monthly": 6}), ("hourly", {"last": 24, "daily": 9})],
         [{"daily": 9, "monthly": 6}, {"last": 24, "daily": 9, "monthly": 6}],
     ),
+    "a frequent job without Keep Last adds no days": (
+        [("nightly", {"monthly": 6}), ("hourly", {"weekly": 8})],
+        [{"weekly": 8, "monthly": 6}] * 2,
+    ),
     "a monthly job without pruning": (
         [("nightly", {"daily": 7}), ("monthly", {})],
         [{"daily": 7, "monthly": 7}, None],
@@ -188,6 +192,15 @@ def test_an_office_schedule_is_judged_by_its_days_at_any_hour(call, hours, minut
     jobs = add_jobs(Job("hourly", {"last": last}), Job("nightly", {"daily": 3}))
     answer = call(*jobs, set_response(SCHEDULE_PATH.format("hourly-0"), runs[:LISTED_RUNS]))
     assert parse_advice(answer)["1"] == {"daily": days}
+
+
+@pytest.mark.parametrize(("retention", "days"), [({"hourly": 72}, 4), ({"last": 600}, 3)], ids=str)
+def test_a_job_whose_listed_runs_span_under_a_day_has_its_shortest_gap(call, retention, days):
+    starts = [*range(0, 5 * HOUR, 300), *range(12 * HOUR, 15 * HOUR, 300)]
+    runs = [{"timestamp": int(START.timestamp()) + start} for start in starts]
+    jobs = add_jobs(Job("hourly", retention), Job("nightly", {"monthly": 6}))
+    answer = call(*jobs, set_response(SCHEDULE_PATH.format("hourly-0"), runs))
+    assert parse_advice(answer)["1"] == {"daily": days, "monthly": 6}
 
 
 def generate_jobs(generator):

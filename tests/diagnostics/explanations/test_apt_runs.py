@@ -83,6 +83,19 @@ def test_a_run_that_has_not_succeeded_has_only_a_plan(list_runs, call, status, o
     )
 
 
+def test_a_run_without_an_end_was_interrupted_if_another_has_followed(list_runs):
+    (line,) = list_runs(add_run(DAY, "ceph", status="unknown"), add_run(HOUR, "htop"))
+    assert ", and was interrupted. " in line
+
+
+def test_all_main_packages_are_named(list_runs):
+    names = ["proxmox-kernel-7.0", "pve-manager", "pve-qemu-kvm", "qemu-server", "pve-container"]
+    names += "lxc-pve", "pve-edk2-firmware", "libpve-storage-perl", "zfsutils-linux"
+    names += "ceph", "corosync"
+    (line,) = list_runs(add_run(HOUR, *names, others=1))
+    assert line.endswith(f"including {', '.join(f'{name} 1.0 to 1.1' for name in sorted(names))}.")
+
+
 def test_a_failure_can_have_no_plan(list_runs):
     (line,) = list_runs(add_run(HOUR, status="failed"))
     assert line.endswith(f", and failed. {AUDIT}")
@@ -131,7 +144,7 @@ def test_the_advice_on_a_reboot_has_only_the_nodes_own_last_run(list_runs):
     assert len(list_runs(*runs)) == 2
 
 
-@pytest.mark.parametrize(("others", "count"), [(4, "5 packages"), (2, "up to 5 packages")])
+@pytest.mark.parametrize(("others", "count"), [(4, "5 packages"), (0, "up to 5 packages")])
 def test_equal_runs_share_a_sentence(list_runs, others, count):
     first = add_run(3 * HOUR, "corosync", others=4)
     (line,) = list_runs(first, add_run(2 * HOUR, "corosync", node="pve3", others=others))
@@ -144,6 +157,11 @@ def test_equal_runs_share_a_sentence(list_runs, others, count):
 def test_repeated_failures_are_counted(list_runs):
     (line,) = list_runs(*(add_run(n * HOUR, "ceph", status="failed") for n in (1, 2, 3)))
     assert line.startswith("APT started 3 times on pve1 between 16:03 and 18:03 (")
+
+
+def test_one_failure_on_each_node_needs_no_count(list_runs):
+    (line,) = list_runs(*(add_run(HOUR, node=node, status="failed") for node in NODES))
+    assert line.startswith("APT started on pve1, pve2, pve3 at ")
 
 
 def test_other_versions_or_results_get_their_own_sentences(list_runs):
@@ -318,6 +336,17 @@ def test_a_mixed_cluster_names_the_nodes_that_cannot_be_read(ask, monkeypatch, c
 def test_a_list_has_the_gap_of_its_own_node_only(ask, call):
     answer = ask(set_versions(NEWER, OLDER, OLDER), tool="list_machines", **call)
     assert list_gaps(answer) == [f"package upgrades on pve2: {TOO_OLD}"]
+
+
+def test_an_unknown_version_of_the_serving_node_withholds_no_request(ask):
+    failure = set_response("/nodes/pve1/status", None, 500, "got timeout")
+    assert "APT changed" in ask(NEWER_CLUSTER, failure, add_run(HOUR, "ceph", node="pve2")).text
+
+
+def test_a_call_that_is_out_of_time_waits_only_briefly(ask):
+    slow = NEWER_CLUSTER, delay_response(HISTORY_PATH.format("pve1"), 2)
+    assert not list_gaps(ask(*slow, **REBOOT_ADVICE))
+    assert list_gaps(ask(*slow, delay_response("/cluster/resources", 9.5), **REBOOT_ADVICE))
 
 
 def test_no_node_is_read_through_an_older_one(ask, monkeypatch):

@@ -75,6 +75,8 @@ NAMED = {
         "1 min",
         "took 5 min",
     ),
+    "a failure is no kill": ([add_shutdown(180, status=TIMEOUT_ERROR)], "3 min", "3 min. Ask"),
+    "nor is a VM's reboot": ([add_shutdown(180, "qmreboot")], "3 min", "took 3 min. Ask"),
     "a timeout": ([add_shutdown(600, status=TIMEOUT_ERROR)], "3 min", "failed after 10 min"),
     "a VM's reboot": ([add_shutdown(240, "qmreboot")], "3 min", "its reboot task on"),
     "a container": ([add_shutdown(200, "vzshutdown", vm_id=200)], "3 min", "CT 200 (ct)"),
@@ -113,6 +115,12 @@ QUIET = {
     "an instant shutdown after a start": [
         SLOW,
         add_task_at(-8 * DAY, "qmstart", 100),
+        add_shutdown(1, days_ago=2),
+    ],
+    "an instant shutdown long after a failed one": [
+        add_shutdown(600, status=TIMEOUT_ERROR),
+        add_task_at(-8 * DAY, "qmstart", 100),
+        add_shutdown(60, days_ago=3, status=TIMEOUT_ERROR),
         add_shutdown(1, days_ago=2),
     ],
     "a container with down=0": [

@@ -32,6 +32,10 @@ EXPLANATION = (
     "those marked Protected."
 )
 CHANGE_ALL_ADVICE = "Shared machines link these jobs, so changing only some can delete more."
+ASK_AGAIN_ADVICE = (
+    "Then ask again before you change a retention: the counts depend on a job's schedule or "
+    "retention that could not be read."
+)
 
 type JobNames = dict[BackupJob, str]
 
@@ -50,9 +54,7 @@ def check_pruned_backups(
             *_explain_jobs(reader, jobs, names),
             EXPLANATION,
             "To fix this, first mark any backup that must stay as Protected.",
-            _describe_uncompared_jobs(conflict.uncompared, names),
-            _format_advice(conflict, names),
-            *_explain_jobs_without_pruning(reader, jobs, names),
+            *_explain_next_steps(reader, conflict, names),
             separator=" ",
         )
         yield Finding(Severity.WARNING, text, may_be_cut=False)
@@ -81,19 +83,23 @@ def _explain_jobs(reader: ClusterReader, jobs: list[BackupJob], names: JobNames)
         yield f"Not described: {pluralize(len(omitted), 'more job')}."
 
 
-def _describe_uncompared_jobs(jobs: list[BackupJob], names: JobNames) -> str:
-    if not jobs:
-        return ""
-    return (
-        f"Also check {_format_all_jobs(jobs, names)}, which could not be compared (a retention "
-        "can come from /etc/vzdump.conf). Any job that prunes the same backups needs at least "
-        "the new counts too, or more backups can be lost."
-    )
+def _explain_next_steps(
+    reader: ClusterReader, conflict: RetentionConflict, names: JobNames
+) -> Iterator[str]:
+    if not conflict.advice:
+        yield ASK_AGAIN_ADVICE
+        return
+    if jobs := conflict.uncompared:
+        yield (
+            f"Also check {_format_all_jobs(jobs, names)}, which could not be compared (a retention "
+            "can come from /etc/vzdump.conf). Any job that prunes the same backups needs at least "
+            "the new counts too, or more backups can be lost."
+        )
+    yield _format_advice(conflict, names)
+    yield from _explain_jobs_without_pruning(reader, conflict.jobs, names)
 
 
 def _format_advice(conflict: RetentionConflict, names: JobNames) -> str:
-    if not conflict.advice:
-        return "Then ask again for the counts, because a job's schedule could not be read."
     has_protected = any(protects_backups(job.row) for job in conflict.jobs)
     noun = "unprotected backup" if has_protected else "backup"
     advised = [job for job in conflict.jobs if job in conflict.advice]

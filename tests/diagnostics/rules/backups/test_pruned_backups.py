@@ -100,6 +100,7 @@ CONFLICTS = {
     "both start together": ({}, NIGHTLY),
     "B runs hourly": (keep(daily=7), HOURLY | keep(last=24)),
     "B has maxfiles, as in version 8": ({}, keep() | {"maxfiles": 1}),
+    "B has a date to come": ({}, {"schedule": "2027-*-* 20:30"}),
     "B's schedule is unknown": ({}, {"next-run": 0}),
     "both write to a directory": (
         {"dumpdir": "/mnt/usb", "protected": 1},
@@ -220,6 +221,7 @@ def test_a_job_whose_retention_is_unknown_is_described_but_gets_no_counts(call, 
 
 
 ON_LOCAL = add_jobs({"storage": "local"}, {"storage": "local"})
+ALL_POOLS = set_response("/access/permissions", {"/pool": {"Pool.Audit": 1}})
 NO_POOLS = (
     set_response("/access/permissions", {"/": {"Sys.Audit": 1}, "/vms": {"VM.Audit": 1}}),
     *(set_resource(f"qemu/{vm_id}", pool="") for vm_id in (100, 200)),
@@ -234,8 +236,9 @@ NO_POOLS = (
         ((*add_jobs(), add_job("C", **keep(last=9), storage="")), False),
         ((*add_jobs(), add_job("C", **keep(last=9), pool="prod"), *NO_POOLS), True),
         ((*add_jobs(), add_job("C", **keep(last=9), pool="prod", storage="usb"), *NO_POOLS), False),
+        ((*add_jobs(), add_job("C", **keep(last=9), pool="empty"), ALL_POOLS), False),
     ],
-    ids=["default storage", "without pruning", "not local", "hidden pool", "on another storage"],
+    ids=["default storage", "no pruning", "not local", "hidden pool", "elsewhere", "visible pool"],
 )
 def test_a_job_that_may_share_the_backups_unseen_must_be_checked_first(call, overrides, is_named):
     answer = call(*overrides)
@@ -244,11 +247,30 @@ def test_a_job_that_may_share_the_backups_unseen_must_be_checked_first(call, ove
     assert ("each of these jobs" in answer.text) is not is_named
 
 
-def test_no_counts_are_advised_while_a_schedule_cannot_be_read(find_warnings):
-    hourly = add_job("C", **HOURLY | keep(last=168))
-    failure = set_response(SCHEDULE_PATH.format("hourly"), status=500)
-    (warning,) = find_warnings(*add_jobs(), hourly, failure)
-    assert warning.endswith("ask again for the counts, because a job's schedule could not be read.")
+NO_SCHEDULE = set_response(SCHEDULE_PATH.format("hourly"), status=500)
+NO_STORAGES = set_response("/storage", status=500)
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        (add_job("C", **HOURLY | keep(last=168)), NO_SCHEDULE),
+        (add_job("C", **HOURLY | keep(all=1)), NO_SCHEDULE),
+        (add_job("C"), NO_STORAGES),
+    ],
+    ids=["schedule", "schedule of a job without pruning", "retention"],
+)
+def test_no_change_is_advised_while_a_jobs_setting_cannot_be_read(find_warnings, state):
+    (warning,) = find_warnings(*add_jobs(), *state)
+    assert warning.endswith(
+        "as Protected. Then ask again before you change a retention: the counts depend on a job's "
+        "schedule or retention that could not be read."
+    )
+
+
+def test_a_failed_request_that_no_count_depends_on_withholds_nothing(call):
+    protecting = add_job("C", **HOURLY | keep(last=2), protected=1)
+    assert parse_advice(call(*add_jobs(), protecting, NO_SCHEDULE, NO_STORAGES)).keys() == {*"ABC"}
 
 
 def test_each_target_gets_its_own_warning(find_warnings):
@@ -268,6 +290,23 @@ def test_six_jobs_are_described_but_the_advice_names_all_however_long_it_gets(ca
     assert warning.count(", with schedule ") == 6
     assert 'Job "A", with schedule "21:00", keeps daily 30.' in warning
     assert "Not described: 55 more jobs." in warning
+
+
+def test_advice_for_more_jobs_than_are_described_names_them(call):
+    others = [add_job(f"C{n}", **keep(last=1)) for n in range(5)]
+    assert parse_advice(call(*add_jobs(), *others)).keys() == {*"AB", *(f"C{n}" for n in range(5))}
+
+
+def test_advice_for_one_job_does_not_warn_of_changing_only_some(find_warnings):
+    (warning,) = find_warnings(*add_jobs(keep(last=7)))
+    assert warning.endswith("(which keeps up to 7 backups of each of its machines).")
+
+
+def test_a_lookup_describes_its_machines_own_jobs_first(find_warnings):
+    others = [add_job(f"C{n}", **keep(daily=10 + n), vmid="101") for n in range(6)]
+    jobs = *others, *add_jobs({"vmid": "100,101"})
+    (warning,) = find_warnings(*jobs, tool="list_machines", name="100")
+    assert 'Job "B", with' in warning
 
 
 def test_jobs_with_the_same_comment_are_told_apart_by_their_ids(find_warnings):
