@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 
 from ..cluster.guests.heartbeat import FREEZE_GAP_LABEL
+from ..cluster.nodes.apt_history import APT_GAP_LABEL
 from ..diagnostics.rules.base import (
     Finding,
     Rule,
@@ -35,7 +36,7 @@ from .reboot.advice import (
     fetch_reboot_outcome_details,
     prefetch_reboot_impact,
 )
-from .reboot.packages import fetch_reboot_package_details
+from .reboot.packages import fetch_apt_run_details, fetch_incomplete_package_details
 from .saved_memory import fetch_saved_memory_details
 from .sections import record_missing_privileges, record_optional_timeouts
 from .selection import Details, Selection
@@ -94,10 +95,9 @@ def fetch_details(selection: Selection) -> Details:
     rules = _choose_rules(context)
     context.prefetch(rules)
     details = Details()
-    last_workers = []  # a slow list of packages must delay no other check
+    apt_worker = None  # a slow history of APT must delay no other check
     if selection.has_reboot_advice:
-        fetcher = fetch_reboot_package_details
-        last_workers.append(reader.api.submit(_run_advice_fetcher, fetcher, selection))
+        apt_worker = reader.api.submit(run_fetcher, fetch_apt_run_details, selection, APT_GAP_LABEL)
     if selection.is_detailed:
         _prefetch_details(selection, context.online)
         details = run_fetcher(machine_details.fetch_live_states, selection)
@@ -124,8 +124,9 @@ def fetch_details(selection: Selection) -> Details:
         details.merge(run_fetcher(machine_details.fetch_served_storage_details, selection))
     if selection.is_detailed:  # no other check needs the queue for RRD data any more
         details.merge(run_fetcher(fetch_frozen_vms, selection, FREEZE_GAP_LABEL))
-    for worker in last_workers:
-        details.merge(worker.result())
+    if apt_worker:
+        details.merge(apt_worker.result())
+        details.merge(_run_advice_fetcher(fetch_incomplete_package_details, selection))
     _record_silent_gaps(selection)
     details.notes += _describe_omissions(selection, context.topic)
     return details

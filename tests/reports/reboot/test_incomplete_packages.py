@@ -2,11 +2,12 @@
 
 import pytest
 
+from tests.support.apt_runs import NEWER_CLUSTER, add_run
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import delay_response
 from tests.support.overrides import set_response, set_row, use_health_recording
 from tests.support.periods import list_section
-from tests.support.replay import record_requests
+from tests.support.replay import Replay, record_requests
 from tests.support.scenarios import healthy_recording
 
 VERSIONS_PATH = "/nodes/pve1/apt/versions"
@@ -98,3 +99,44 @@ def test_a_missing_response_is_a_gap_beside_the_whole_advice(ask, fault):
     answer = ask(fault, **REBOOT_ADVICE)
     assert list_section(answer, "Not checked")[0].startswith("incomplete packages on pve1: ")
     assert list_section(answer, "If") == list_section(ask(**REBOOT_ADVICE), "If")
+
+
+def block_requests_behind_the_packages(monkeypatch):
+    """Serve all requests with one pveproxy worker, which is busy while it lists the packages."""
+    send, busy_times = Replay.send, []
+
+    def send_in_turn(replay, request, **options):
+        for start, end in busy_times:
+            if start <= replay.clock.now < end:
+                replay.clock.now = end
+        start = replay.clock.now
+        response = send(replay, request, **options)
+        if VERSIONS_PATH in request.url:
+            busy_times.append((start, replay.clock.now))
+        return response
+
+    monkeypatch.setattr(Replay, "send", send_in_turn)
+
+
+def test_a_slow_list_of_packages_costs_no_other_details(ask, monkeypatch):
+    expected = ask(MANAGER, UNPACKED, **REBOOT_ADVICE).data
+    block_requests_behind_the_packages(monkeypatch)
+    answer = ask(MANAGER, UNPACKED, delay_response(VERSIONS_PATH, 4), **REBOOT_ADVICE).data
+    assert answer["notes"] == expected["notes"]
+    assert answer["machines"] == expected["machines"]
+
+
+def test_a_call_that_a_dead_storage_has_delayed_still_reports_the_upgrade(ask):
+    upgrade = NEWER_CLUSTER, MANAGER, UNPACKED, add_run(600, "qemu-server", status="failed")
+    delays = delay_response("/nodes/pve1/storage", 60), delay_response(VERSIONS_PATH, 7)
+    text = ask(*upgrade, *delays, **REBOOT_ADVICE).text
+    assert "no response in time" in text
+    assert WARNING.format("qemu-server") in text
+    assert "and failed. Its plan included qemu-server" in text
+
+
+def test_a_node_whose_status_has_failed_is_not_asked_for_its_packages(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    answer = ask(delay_response("/nodes/pve1/status", 60), **REBOOT_ADVICE)
+    assert "incomplete packages" in list_section(answer, "Not checked")[0]
+    assert not [url for url in urls if VERSIONS_PATH in url]
