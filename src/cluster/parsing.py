@@ -6,6 +6,7 @@ from typing import TypedDict, cast
 from ..models import Machine, Node, Storage
 from ..text.sanitize import sanitize
 from ..transport.endpoints import NodeStatus, ResourceRow
+from ..transport.node_versions import parse_node_version_text
 from ..transport.values import (
     Flag,
     Number,
@@ -122,7 +123,6 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
     cores = parse_int(cpu_info.get("cores")) or 0
     are_cores_known = cores > 1  # Proxmox reports one core and socket if it cannot tell, as on Arm
     load = [parse_number(value) for value in live.get("loadavg") or ()]
-    version = re.search(r"/([^/]+)", str(live.get("pveversion")))  # pve-manager/9.1.2/hash
     return Node(
         node=str(row["node"]),
         status=str(row.get("status") or "unknown"),
@@ -139,7 +139,7 @@ def parse_node(row: ResourceRow, live: NodeStatus | None = None) -> Node:
         disk_total=parse_int(disk.get("total", row.get("maxdisk"))),
         uptime=parse_int(live.get("uptime", row.get("uptime"))),
         load=[value for value in load if value is not None] or None,
-        version=version[1] if version else None,
+        version=parse_node_version_text(live),
         io_wait=parse_fraction(live.get("wait") or None),
     )
 

@@ -27,6 +27,7 @@ from ..text.times import MINUTE
 from .endpoint import PROBE_TIMEOUT, Cost, Endpoint
 from .endpoints import NODE_STATUS, NODES, ResourceRow
 from .lvm_timeout import RELEASE_THAT_GOT_LVM_TIMEOUT
+from .node_versions import NodeVersion, parse_node_version
 from .storage_config import (
     CLUSTER_STORAGE,
     DEFAULT_STORAGE,
@@ -131,20 +132,17 @@ class Pvestatd:
 
     def probe_lacks_lvm_timeout(self, node: str) -> bool:
         """Whether a node is known to be too old for its status commands to give up on LVM."""
-        release = self._fetch_release(node)
-        return release is not None and release < RELEASE_THAT_GOT_LVM_TIMEOUT
+        return () < self._fetch_release(node) < RELEASE_THAT_GOT_LVM_TIMEOUT
 
     def probe_lvm_may_hang_list(self, node: str) -> bool:
         """Whether a node has an LVM storage, and its release does not rule out a hanging list."""
         if not self.probe_has_lvm(node):
             return False
         release = self._fetch_release(node)
-        return release is None or release <= RELEASE_THAT_GOT_LVM_TIMEOUT
+        return not release or release <= RELEASE_THAT_GOT_LVM_TIMEOUT
 
-    def _fetch_release(self, node: str) -> tuple[int, int] | None:
-        status = self._peek(NODE_STATUS, node) or {}
-        match = re.match(r"pve-manager/(\d+)\.(\d+)", str(status.get("pveversion")))
-        return (int(match[1]), int(match[2])) if match else None
+    def _fetch_release(self, node: str) -> NodeVersion:
+        return parse_node_version(self._peek(NODE_STATUS, node) or {})[:2]
 
     def probe_lists_storages(self, node: str, usual_duration: float) -> bool:
         """Send a storage list that runs LVM, wait briefly, and return whether it is answered."""

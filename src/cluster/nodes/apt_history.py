@@ -26,6 +26,7 @@ from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.endpoints import NODE_STATUS, VERSION
 from ...transport.errors import is_timeout
 from ...transport.gaps import NO_RESPONSE
+from ...transport.node_versions import NodeVersion, parse_node_version
 from ...transport.reader import GRACE_TIMEOUT, ClusterReader
 from ...transport.values import Row, parse_bool, parse_int, parse_rows, parse_version
 
@@ -138,10 +139,10 @@ def _probe_any_node_has_history(reader: ClusterReader) -> bool:
     return (newest or parse_version(reader.fetch_dict(VERSION).get("version"))) >= FIRST_VERSION
 
 
-def _fetch_version(reader: ClusterReader, node: str) -> tuple[int, ...]:
+def _fetch_version(reader: ClusterReader, node: str) -> NodeVersion:
     """Return the version of a node's pve-manager, or () if it is unknown after a short wait."""
     status = reader.peek(STATUS, node)
-    return parse_version(status.get("pveversion"))[:3] if isinstance(status, dict) else ()
+    return parse_node_version(status) if isinstance(status, dict) else ()
 
 
 def _parse_runs(node: str, data: object) -> list[AptRun]:

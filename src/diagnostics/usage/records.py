@@ -15,7 +15,9 @@ from ...text.times import DAY, HOUR, MINUTE
 from ...transport.connection import parse_node_from_path
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.endpoints import VERSION
+from ...transport.node_versions import NodeVersion, is_version_7_or_8
 from ...transport.reader import ClusterReader
+from ...transport.values import parse_version
 from .changes import RHYTHM_DAYS, Steps, detect_steps, drop_daily_steps
 from .gaps import find_longest_gap
 from .network_silence import NetworkSilences, detect_network_silences
@@ -141,7 +143,7 @@ def _fetch_and_parse_rrd[T](
 ) -> dict[str, T]:
     """Fetch {path}/rrddata for each API path in `parsers`, and return the parsed data by path."""
     # The node that we connect to serves all RRD data of nodes and guests, so its version decides.
-    version = str(reader.fetch_dict(VERSION).get("version"))
+    version = parse_version(reader.fetch_dict(VERSION).get("version"))
     timeframe = choose_timeframe(version, period, reader.now)
     query = f"timeframe={timeframe}{options}"
     endpoints = {}
@@ -164,13 +166,13 @@ def _fetch_and_parse_rrd[T](
     return results
 
 
-def choose_timeframe(version: str, period: Span, now: float) -> str:
+def choose_timeframe(version: NodeVersion, period: Span, now: float) -> str:
     """Return the most detailed RRD timeframe that reaches back to the start of a period.
 
-    `version` is that of the node that serves the data, such as 9.1.2.
+    `version` is that of the node that serves the data.
     """
     timeframes = (
-        TIMEFRAME_SECONDS_BEFORE_PVE_9 if version.startswith(("7.", "8.")) else REACH_BY_TIMEFRAME
+        TIMEFRAME_SECONDS_BEFORE_PVE_9 if is_version_7_or_8(version) else REACH_BY_TIMEFRAME
     )
     age = int(now) - period.start
     return next((timeframe for timeframe, seconds in timeframes.items() if age <= seconds), "year")

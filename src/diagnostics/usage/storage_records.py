@@ -22,6 +22,7 @@ from ...text.period import Span
 from ...text.sanitize import quote
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.endpoints import NODE_STATUS
+from ...transport.node_versions import parse_node_version
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
 from .records import MAXIMA, choose_timeframe
@@ -114,8 +115,8 @@ def _explain_obstacle(
 
 
 def _fetch_timeframe(reader: ClusterReader, node: str, period: Span) -> str:
-    version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
-    return choose_timeframe(version.removeprefix("pve-manager/"), period, reader.now)
+    version = parse_node_version(reader.fetch_dict(NODE_STATUS, node))
+    return choose_timeframe(version, period, reader.now)
 
 
 def _fetch_endpoint(reader: ClusterReader, storage: Storage, period: Span) -> Endpoint[Samples]:

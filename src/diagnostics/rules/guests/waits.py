@@ -10,6 +10,7 @@ from ....models import Machine
 from ....text.formatting import format_percent, join_truncated
 from ....text.names import join_machine_labels
 from ....transport.endpoints import NODE_STATUS
+from ....transport.node_versions import is_version_7_or_8, parse_node_version
 from ...explanations.load import explain_high_disk_waits
 from ..base import Finding, Rule, RuleContext, Severity, Topic
 
@@ -23,8 +24,7 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
     running = {machine.vm_id: machine for machine in context.fetch_machines() if machine.runs}
     nodes = sorted({machine.node for machine in running.values()}.intersection(context.online))
     for node in nodes:
-        version = str(reader.fetch_dict(NODE_STATUS, node).get("pveversion"))
-        if version.startswith(("pve-manager/7.", "pve-manager/8.")):
+        if is_version_7_or_8(parse_node_version(reader.fetch_dict(NODE_STATUS, node))):
             reader.gaps.add(WAITS_CHECK_LABEL, "not available before Proxmox VE 9", node)
     waits_by_resource: dict[str, list[tuple[float, Machine]]] = defaultdict(list)
     for endpoint in CACHED_GUEST_LISTS.values():
