@@ -98,7 +98,7 @@ def check_backups(context: RuleContext) -> Iterator[Finding]:
     yield from check_missing_backups(context, due, outcomes)
     yield from check_empty_backups(context, record)
     yield from check_failed_thaws(context, record)
-    yield from check_pruned_backups(context.reader, conflicts.result())
+    yield from check_pruned_backups(context, conflicts.result())
     if not due:
         yield from check_unscheduled_backups(record, machines)
     yield from check_backup_jobs(context, jobs, machines, record, outcomes)

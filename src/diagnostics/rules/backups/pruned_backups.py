@@ -3,6 +3,9 @@
 The advice only raises counts, and names every job to change, because a change of only some of them
 can delete more. So the warning is never cut: with over 500 linked jobs, it may not fit into an
 answer. Protection comes first, because even a new Keep Weekly can delete a month's last backup.
+
+Many such warnings would displace other problems, so only those for the largest sets of machines are
+given in full. A short list has them all, because a search for an ID also matches names with it.
 """
 
 from collections import Counter
@@ -18,15 +21,16 @@ from ....cluster.backups.retention import (
 )
 from ....cluster.backups.retention_conflicts import RetentionConflict
 from ....text.formatting import group_by, inflect, join_present, join_with_and, pluralize
-from ....text.names import format_names_or_count
+from ....text.names import format_names_or_count, format_names_or_ids
 from ....text.sanitize import quote
 from ....transport.reader import ClusterReader
 from ...explanations.backup_jobs import format_schedule
 from ...explanations.backup_targets import format_target
 from ...explanations.retentions import explain_setting
-from ..base import Finding, Severity
+from ..base import Finding, RuleContext, Severity
 
 MAX_DESCRIBED_JOBS = 6
+MAX_DESCRIBED_MACHINE_SETS = 3
 EXPLANATION = (
     "A job counts and prunes all of a machine's backups there, whichever job made them, except "
     "those marked Protected."
@@ -41,6 +45,27 @@ type JobNames = dict[BackupJob, str]
 
 
 def check_pruned_backups(
+    context: RuleContext, conflicts: list[RetentionConflict]
+) -> Iterator[Finding]:
+    by_machines = group_by(conflicts, lambda conflict: tuple(m.vm_id for m in conflict.machines))
+    groups = sorted(by_machines.values(), key=lambda group: -len(group[0].machines))
+    limit = len(groups) if context.short_list else MAX_DESCRIBED_MACHINE_SETS
+    yield from _check_conflicts(context.reader, [*group for group in groups[:limit]])
+    if omitted := [*group for group in groups[limit:]]:
+        yield Finding(Severity.WARNING, _describe_omitted_conflicts(omitted), may_be_cut=False)
+
+
+def _describe_omitted_conflicts(conflicts: list[RetentionConflict]) -> str:
+    by_id = {machine.vm_id: machine for conflict in conflicts for machine in conflict.machines}
+    machines = [by_id[vm_id] for vm_id in sorted(by_id)]
+    return (
+        f"Backup jobs are set to delete backups of {format_names_or_ids(machines)} that other jobs "
+        "would keep if they ran alone. For the retentions to set, look up each machine: call "
+        "list_machines with its ID as the name."
+    )
+
+
+def _check_conflicts(
     reader: ClusterReader, conflicts: list[RetentionConflict]
 ) -> Iterator[Finding]:
     name_counts = Counter(map(get_job_name, reader.fetch_list(BACKUP_JOBS)))

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.backup_nights import LAST_NIGHT, call_this_morning
 from tests.support.overrides import set_resource, set_response
+from tests.support.periods import list_section
 from tests.support.pruning import list_warnings, parse_advice
 from tests.support.replay import record_requests
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job
@@ -339,3 +340,56 @@ def test_a_job_on_the_default_storage_is_not_known_to_conflict_with_one_on_local
     answer = call(*jobs)
     assert 'keeps last 4, but the backups of job "B" may count towards that too.' in answer.text
     assert not list_warnings(answer)
+
+
+def add_own_jobs(*vm_ids, storage="nas"):
+    """Give machines two conflicting jobs that have no other guests."""
+    options = {"vmid": ",".join(map(str, vm_ids)), "storage": storage}
+    return [add_job(f"{storage}-{vm_ids[0]}-{n}", **keep(daily=n), **options) for n in (2, 30)]
+
+
+def add_guests_with_own_jobs(vm_ids):
+    guest = {"type": "qemu", "node": "pve1", "status": "stopped"}
+    guests = [set_resource(f"qemu/{n}", vmid=n, name=f"vm{n}", **guest) for n in vm_ids]
+    return [*guests, *(*add_own_jobs(vm_id) for vm_id in vm_ids)]
+
+
+def test_many_conflicts_displace_neither_other_problems_nor_gaps(call):
+    answer = call(
+        *add_guests_with_own_jobs(range(1000, 1070)),
+        *add_own_jobs(100, 101),
+        set_response("/nodes/pve2/tasks?source=all", status=500),
+    )
+    largest, second, third, others = list_warnings(answer)
+    assert "backups of VM 100 (db), VM 101 (files) from" in largest
+    assert all("Keep Daily 30" in warning for warning in (largest, second, third))
+    assert others == (
+        "WARNING: Backup jobs are set to delete backups of machines "
+        f"{', '.join(map(str, range(1002, 1070)))} that other jobs would keep if they ran alone. "
+        "For the retentions to set, look up each machine: call list_machines with its ID as the "
+        "name."
+    )
+    assert "not in any enabled backup job" in answer.text
+    assert list_section(answer, "Not checked")
+    assert "Not shown" not in answer.text
+
+
+def test_the_conflicts_of_the_same_machines_stay_together(find_warnings):
+    vm_ids = 100, 101, 102, 200
+    jobs = [*add_own_jobs(n, storage=storage) for storage in ("nas", "usb") for n in vm_ids]
+    *described, others = find_warnings(*jobs)
+    assert len(described) == 6
+    assert "backups of CT 200 (web) that other jobs" in others
+
+
+def test_a_lookup_has_the_counts_for_all_of_its_storages(call):
+    jobs = [*add_own_jobs(100, storage=storage) for storage in "abcde"]
+    answer = call(*jobs, tool="list_machines", name="100")
+    assert parse_advice(answer) == {f"{storage}-100-2": {"daily": 30} for storage in "abcde"}
+
+
+def test_a_lookup_has_its_counts_although_its_id_is_part_of_other_names(call):
+    state = *add_guests_with_own_jobs(range(1000, 1004)), *add_own_jobs(100)
+    assert parse_advice(call(*state, tool="list_machines", name="100"))["nas-100-2"] == {
+        "daily": 30
+    }
