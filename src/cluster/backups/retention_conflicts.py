@@ -95,7 +95,7 @@ def fetch_retention_conflicts(
     reader: ClusterReader, jobs: list[BackupJob], all_machines: list[Machine]
 ) -> list[RetentionConflict]:
     """Return the conflicts of the jobs' `machines`. The advice covers `all_machines`."""
-    jobs = [job for job in jobs if job.enabled and not _has_expired(job.row)]
+    jobs = [job for job in jobs if job.enabled and not has_expired(job.row)]
     machines_by_group = _group_machines({job: job.machines for job in jobs})
     policies = _fetch_policies(reader, machines_by_group)
     conflicting = {
@@ -127,7 +127,7 @@ def fetch_retention_conflicts(
     return conflicts
 
 
-def _has_expired(job: BackupJobRow) -> bool:
+def has_expired(job: BackupJobRow) -> bool:
     """A job in vzdump.cron has no next run either, but its schedule cannot have a year."""
     return not job.get("next-run") and bool(re.search(r"\d{4}", str(job.get("schedule"))))
 

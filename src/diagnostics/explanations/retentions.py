@@ -20,6 +20,7 @@ from ...cluster.backups.retention import (
     parse_job_retention,
     protects_backups,
 )
+from ...cluster.backups.retention_conflicts import has_expired
 from ...cluster.tasks.backup_targets import LOCAL_AS_DEFAULT
 from ...models import Machine
 from ...text.formatting import inflect, join_truncated
@@ -77,9 +78,10 @@ def explain_retentions(
     Without `reads_storage`, the storage's retention is requested only to compare jobs.
     """
     scopes = {job["id"]: JobScope(reader, job, machines) for job in fetch_enabled_jobs(reader)}
+    unexpired = [scope for scope in scopes.values() if not has_expired(scope.row)]
     for job in jobs:
         scope = scopes[job["id"]]
-        others = [other for other in scopes.values() if scope.may_share_backups(other)]
+        others = [other for other in unexpired if scope.may_share_backups(other)]
         if scope.protects_backups:
             yield job, "protects its backups from pruning"
         elif others or reads_storage or job.get("dumpdir") or parse_job_retention(job):

@@ -316,6 +316,14 @@ def test_jobs_with_the_same_comment_are_told_apart_by_their_ids(find_warnings):
     assert 'set the retention of job "night" (ID "B") to Keep Last 7' in warning
 
 
+@pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}], ids=str)
+def test_a_job_whose_date_has_passed_prunes_no_other_jobs_backups(call, arguments):
+    text = call(*QUIET_STATES["B's date has passed"], **arguments).text
+    assert "keeps daily 7, weekly 4" in text
+    assert 'job "B" prunes' not in text
+    assert 'keeps last 2, but job "A" prunes the same backups' in text
+
+
 def test_the_clause_of_a_job_compares_only_counts(call):
     answer = call(*add_jobs(WEEKLY | keep(last=4), keep(last=7)))
     assert 'keeps last 4, but the backups of job "B" count towards that too.' in answer.text
