@@ -52,12 +52,21 @@ def describe_backups(formatter: NameFormatter, line: Line, action: BackupAction)
     text += _format_stop_mode_note(line, results)
     if late_failures := [result for result in results if result.is_complete and result.error]:
         names = f" for {_format_machine_names(formatter, late_failures)}" if results[1:] else ""
-        text += f"; a step after the backup failed{names}{_format_errors(late_failures)}"
+        prefix = "each time, " if _has_failed_each_time(late_failures, results) else ""
+        text += f"; {prefix}a step after the backup failed{names}{_format_errors(late_failures)}"
     if action.is_running:
         return text + STILL_RUNNING_SUFFIX
     if action.failed and not any(result.error for result in results):
-        return f"{text}; then the task failed{format_task_error(line)}"
+        is_repeated = len(line.entries) > 1
+        ending = "each time, the task failed afterwards" if is_repeated else "then the task failed"
+        return f"{text}; {ending}{format_task_error(line)}"
     return text
+
+
+def _has_failed_each_time(failures: list[MachineBackup], results: list[MachineBackup]) -> bool:
+    """Whether the failures are repeated, and are all the results of their machines."""
+    vm_ids = {failure.vm_id for failure in failures}
+    return len(vm_ids) < len(failures) == sum(result.vm_id in vm_ids for result in results)
 
 
 def _describe_results(

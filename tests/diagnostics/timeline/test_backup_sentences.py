@@ -202,6 +202,38 @@ def test_a_job_may_also_have_failed_on_a_node_whose_tasks_are_missing(
     assert f"failed to back up VM 102 (lab) {count}" in answer.text
 
 
+HOOK_ERROR = "command '/usr/local/bin/hook job-end' failed: exit code 3"
+LATE_ERROR = "INFO: archive file size: 21MB\nerror pruning backups - check log"
+
+
+@pytest.mark.parametrize(
+    ("nights", "ending"),
+    [(1, "(db); then the task failed"), (3, "3 times; each time, the task failed afterwards")],
+)
+def test_tasks_that_fail_after_their_backups_do_not_read_as_one(ask_in_the_morning, nights, ending):
+    failure = {"status": HOOK_ERROR, "end": (f"TASK ERROR: {HOOK_ERROR}",)}
+    runs = [add_backup_task(LAST_NIGHT - n * DAY, 100, **failure) for n in range(nights)]
+    (event,) = ask_in_the_morning(*runs, name="100", since="7d").data["timeline"]
+    assert event["text"].endswith(f'{ending}: "{HOOK_ERROR}".')
+
+
+@pytest.mark.parametrize(
+    ("failing_ids", "is_each_time"),
+    [([100], False), ([100, 100, 100], True), ([100, 100, 101], False)],
+    ids=str,
+)
+def test_a_later_step_fails_each_time_only_if_no_backup_of_its_machines_was_clean(
+    ask_in_the_morning, failing_ids, is_each_time
+):
+    runs = [
+        add_backup_task(LAST_NIGHT - n * DAY, 100, 101, **{f"_{vm_id}": LATE_ERROR})
+        for n, vm_id in enumerate(failing_ids)
+    ]
+    (line,) = ask_in_the_morning(*runs, tool="list_infrastructure", since="7d").data["done"]
+    assert "a step after the backup failed for VM 100 (db)" in line
+    assert ("; each time, a step" in line) is is_each_time
+
+
 def test_a_machines_history_has_the_times_of_its_own_backup(ask_in_the_morning):
     runs = add_backup_task(LAST_NIGHT, *PVE1_MACHINES), PVE2_BACKUP
     (event,) = ask_in_the_morning(*runs, name="lab").data["timeline"]

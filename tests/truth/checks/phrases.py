@@ -42,7 +42,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"{_BACKUP_TASK} .*ended (?:partly )?with (?:OK|warnings){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"the last of these runs began{_ON_NODES}(?:.* and ended)?": {Verb.BACKUP_TASK},
-    r"then the task failed": {Verb.BACKUP_TASK},
+    r"then the task failed|the task failed afterwards": {Verb.BACKUP_TASK},
     rf"A task on {_NODES} failed": {Verb.BACKUP_TASK},  # no other task names a storage that exists
     rf"A backup on {_NODES} has been running": {Verb.UNFINISHED_BACKUP},
     rf"A backup task is still running on {_NODES}": {Verb.UNFINISHED_BACKUP},
