@@ -232,6 +232,8 @@ def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> F
     nodes = join_truncated(sorted({log.task.node for log in logs}))
     end_times = [log.task.end_time for log in logs]
     when = times.format_when(*(log.earliest_end for log in logs), *end_times)
+    if all(log.has_failed_after_last_machine for log in logs):
+        when += ", after the machines' backups"
     text = f"A backup task{target} failed on {nodes} {when}: {quote(logs[0].error)}."
     if LOCK_ERROR in logs[0].error:
         text += f" {LOCK_EXPLANATION}"

@@ -223,6 +223,12 @@ def test_any_backup_runs_the_hook_of_vzdump_conf(call, phase):
     assert not list_warnings(call(*fail_in_hook(phase, script=""), back_up_now(1)))
 
 
+@pytest.mark.parametrize("phase", ["job-init", "job-start", "job-end"])
+def test_only_the_last_phase_of_a_hook_fails_after_the_backups(call, phase):
+    (warning,) = list_warnings(call(*fail_in_hook(phase)))
+    assert (", after the machines' backups: " in warning) is (phase == "job-end")
+
+
 def test_manual_backups_do_not_supersede_a_missing_hook_script(call):
     error = f"Error: The hook script '{SCRIPT}' does not exist."
     job = add_backup_job(LAST_NIGHT, vmid="100", script=SCRIPT)
