@@ -4,7 +4,7 @@ import math
 
 from ...cluster.backups.backups import fetch_backup_job_name
 from ...cluster.history.lifetimes import Lifetime, find_lifetime, format_user, list_lifetimes
-from ...cluster.history.runs import fetch_run_history
+from ...cluster.history.runs import Run, fetch_run_history
 from ...cluster.tasks.logs import fetch_vzdump_logs
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
@@ -19,17 +19,29 @@ MIN_TASK_SHARE = 0.1  # of a peak's duration
 
 
 def fetch_destroyed_machines(history: TaskHistory, peak: Peak) -> list[str]:
-    """Name the machines that ran on a node during its peak, and have been destroyed since."""
-    tasks = history.list_node_tasks(peak.node)
+    """Name the machines that ran on a node during its peak, and have been destroyed since.
+
+    A machine whose only sign of running is an instant stop comes last, as "perhaps VM 100".
+    """
+    certain = []
+    possible = []
+    for vm_id in sorted({task.vm_id for task in history.list_node_tasks(peak.node) if task.vm_id}):
+        for lifetime in list_lifetimes(history, vm_id)[:-1]:
+            runs = _fetch_runs_during(history, lifetime, peak)
+            name = _format_former_machine(vm_id, lifetime)
+            if any(not run.is_assumed for run in runs):
+                certain.append(name)
+            # On a complete record, a run from the beginning of a lifetime would have a start task.
+            elif any(max(run.start, history.complete_since) > lifetime.start for run in runs):
+                possible.append(f"perhaps {name}")
+    return certain + possible
+
+
+def _fetch_runs_during(history: TaskHistory, lifetime: Lifetime, peak: Peak) -> list[Run]:
     return [
-        _format_former_machine(vm_id, lifetime)
-        for vm_id in sorted({task.vm_id for task in tasks if task.vm_id})
-        for lifetime in list_lifetimes(history, vm_id)[:-1]
-        if any(
-            run.node == peak.node and peak.span.overlap(run.start, min(run.end, lifetime.end))
-            for run in fetch_run_history(history, lifetime).runs
-            if not run.is_assumed
-        )
+        run
+        for run in fetch_run_history(history, lifetime).runs
+        if run.node == peak.node and peak.span.overlap(run.start, min(run.end, lifetime.end))
     ]
 
 

@@ -7,6 +7,7 @@ from urllib.parse import parse_qsl
 
 import pytest
 
+from tests.support.events import add_task_at, forget_tasks_before
 from tests.support.faults import add_finished_task
 from tests.support.golden import assert_golden_text
 from tests.support.outcomes import Outcome
@@ -400,6 +401,25 @@ def test_a_migrated_machine_contributes_to_a_nodes_peak_only_after_arriving_on_t
     (peak,) = call_and_track("list_infrastructure", BUSY_NODE, *overrides, since="1h").data["peaks"]
     assert "VM 100 (web) for part of that time, 4.0 cores" in peak
     assert "Running: migration of VM 100 (web) by anna@pve." in peak
+
+
+@pytest.mark.parametrize(
+    ("state", "names"),
+    [
+        ([forget_tasks_before(-6 * HOUR)], "perhaps VM 555"),
+        ([add_task_at(-2 * HOUR, "qmrollback", 555)], "perhaps VM 555"),
+        ([forget_tasks_before(-6 * HOUR), add_task_at(-2 * HOUR, "qmstart", 555)], "VM 555"),
+        ([forget_tasks_before(-6 * HOUR), add_task_at(-2 * HOUR, "qmshutdown", 555)], None),
+        ([], None),
+    ],
+    ids=["start forgotten", "rolled back", "started", "shut down", "never started"],
+)
+def test_a_peak_names_a_vm_that_may_have_run_until_it_was_destroyed(call_and_track, state, names):
+    forced_off = add_task_at(HOUR - 5 * MINUTE, "qmstop", 555, seconds=1)
+    destroyed = add_task_at(HOUR - 4 * MINUTE, "qmdestroy", 555)
+    overrides = (*BUSY_HOUR_OVERRIDES, *state, forced_off, destroyed)
+    (peak,) = call_and_track("list_infrastructure", *overrides, since="1h").data["peaks"]
+    assert re.findall(r"destroyed since: ([^.]*)", peak) == ([names] if names else [])
 
 
 def test_a_peak_is_not_attributed_to_a_machine_whose_node_was_unknown(call_and_track):

@@ -46,6 +46,7 @@ def _check_level(case: Case, node: str, span: Span, level: float) -> Iterator[st
 
 def _check_names(case: Case, text: str, span: Span) -> Iterator[str]:
     guests = [guest for guest in case.history.guests if guest.life.touches(span)]
+    text = phrases.POSSIBLE_MACHINE.sub("", text)
     if not case.sees_all_tasks(span.start):  # a later creation can be unknown
         text = phrases.NOT_COUNTED.sub("", text)
     for subject in parse_subjects(text):
