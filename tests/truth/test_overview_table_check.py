@@ -60,9 +60,9 @@ def test_the_true_figures_pass(case: Case) -> None:
     [
         ("pve1 13% (first", "pve1 14% (first"),
         ("pve1 13% (first", "pve1 1% (first"),
-        ("recorded Mon ", "recorded Tue "),
-        ("recorded Mon ", "recorded Sun "),
-        ("first recorded Mon ", "at the period's start, "),
+        ("reached Mon ", "reached Tue "),
+        ("reached Mon ", "reached Sun "),
+        ("first reached Mon ", "at the period's start, "),
         ("pve1 40 min (began Tue", "pve1 10 min (began Mon"),
         ("began Tue 10:00", "began Tue 11:00"),
         ("began Tue 10:00", "began Tue 10:00, with errors"),

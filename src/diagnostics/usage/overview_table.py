@@ -42,7 +42,8 @@ def describe_figures_over_time(
     io_waits = _rank(build_io_wait_series(n, s, intervals) for n, s in samples_by_node.items())
     entries = []
     if storages:
-        entries.append(f"Storages were at least this full: {_join(storages)}. {STORAGE_CAVEAT}")
+        peaks = _join(storages)
+        entries.append(f"Storages peaked at these levels or higher: {peaks}. {STORAGE_CAVEAT}")
     entries += _describe_coarse_storages(records, resolution)
     if backups:
         entries.append(f"Longest backup task on record: {_join(backups)}. {BACKUP_CAVEAT}")

@@ -54,7 +54,7 @@ def build_storage_series(
 
     with_size = _may_show_other_disk(reader, record, highest)
     is_later = highest.time > period.start
-    when = f"first recorded {times.format(highest.time)}" if is_later else "at the period's start"
+    when = f"first reached {times.format(highest.time)}" if is_later else "at the period's start"
     remarks = join_present(has_varied and when, _describe_missing_rows(samples, period))
     summary = f"{record.label} {_build_cell(highest, with_size).text}"
     return Series(

@@ -67,7 +67,7 @@ def check_wording(case: Case) -> Iterator[Fault]:
 
 def check_qualifiers(case: Case) -> Iterator[Fault]:
     """Check that an answer with complete evidence has no qualifiers."""
-    text = phrases.STORAGE_FIGURES.sub("", case.answer.text)  # RRD data gives only lower bounds
+    text = case.answer.text
     has_omissions = phrases.OMITTED_EVENTS.search(text)
     if case.is_impaired or has_omissions or any(map(may_be_cut, case.api.retained.values())):
         return
