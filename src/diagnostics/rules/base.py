@@ -384,10 +384,7 @@ def record_errors_as_unchecked(reader: ClusterReader, subject: str) -> Iterator[
         reader.gaps.add(subject, "unexpected response from Proxmox, see the server log")
 
 
-def format_occasions(moments: Sequence[float], times: TimeFormatter, record_start: float) -> str:
-    """Say how often and when. Example: 3 times between 01:01 and 01:44 (7 h ago).
-
-    The count is a minimum if it begins before `record_start`, from which no task is missing.
-    """
-    count = format_repeat_count(len(moments), min(moments) < record_start)
+def format_occasions(moments: Sequence[float], times: TimeFormatter, is_minimum: bool) -> str:
+    """Say how often and when. Example: at least 3 times between 01:01 and 01:44 (7 h ago)."""
+    count = format_repeat_count(len(moments), is_minimum)
     return f"{count} {times.format_when(*moments)}".lstrip()

@@ -18,9 +18,10 @@ from tests.support.events import (
     add_crashes,
     add_rrd_gap,
     add_task_at,
+    forget_tasks_before,
     set_boot_time,
 )
-from tests.support.overrides import set_response, set_row
+from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.scenarios import NOW, put_under_ha
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 
@@ -298,6 +299,32 @@ def test_a_machine_that_keeps_restarting_is_a_problem(ask, count, is_problem):
         "between 06:30 and 18:00 (13 h to 1 h ago) by watchdog@pve."
     )
     assert ask(*tasks).data["attention"] == [expected] * is_problem
+
+
+@pytest.mark.parametrize(("hours_on_record", "count"), [(6, "at least 12"), (25, "12")])
+def test_restarts_are_counted_exactly_only_if_the_day_is_on_record(ask, hours_on_record, count):
+    tasks = [
+        add_task_at(-n * 1200 + delay, task_type, 100, "watchdog@pve", seconds=3)
+        for n in range(12)
+        for delay, task_type in ((0, "qmstop"), (5, "qmstart"))
+    ]
+    answer = ask(*tasks, forget_tasks_before(-hours_on_record * HOUR))
+    assert f"in the last 24 hours: VM 100 (web) {count} times between" in answer.text
+
+
+@pytest.mark.parametrize(("hours_on_record", "count"), [(6, "at least 3"), (25, "3")])
+def test_the_restarts_by_ha_are_counted_in_the_same_way(ask, hours_on_record, count):
+    restarts = [
+        add_task_at(-hours * HOUR, "qmstart", 100, ROOT, log=[STARTED_BY_HA_LINE])
+        for hours in (1, 2, 3)
+    ]
+    answer = ask(
+        set_resource("qemu/100", hastate="started"),
+        add_task_at(-4 * HOUR, "qmstart", 100),
+        *restarts,
+        forget_tasks_before(-hours_on_record * HOUR),
+    )
+    assert f"In the last 24 hours, HA restarted VM 100 (web) {count} times between" in answer.text
 
 
 @pytest.mark.parametrize(("at", "is_problem"), [(HOUR, False), (-3 * HOUR, True)])

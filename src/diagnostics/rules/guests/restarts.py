@@ -1,6 +1,5 @@
 """Report machines that HA restarted or failed over, or that tasks keep restarting."""
 
-import math
 from collections.abc import Iterator
 from itertools import pairwise
 
@@ -97,9 +96,16 @@ def _explain_restarts(history: TaskHistory, starts: list[HaStart]) -> str:
     is_on_record = latest.task.node in history.indexes and history.complete_since <= since
     times = history.reader.fetch_time_formatter()
     if (latest.is_certain and is_on_record and not has_failed_start) or len(starts) == 1:
-        is_minimum = _probe_first_start_may_be_restart(history, latest.machine)
-        return format_occasions(moments, times, math.inf if is_minimum else history.complete_since)
+        is_minimum = _may_lack_tasks_of_day(history, latest.machine)
+        is_minimum |= _probe_first_start_may_be_restart(history, latest.machine)
+        return format_occasions(moments, times, is_minimum)
     return f"repeatedly {times.format_when(*moments)}"
+
+
+def _may_lack_tasks_of_day(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a count for the last 24 hours is only a minimum, because tasks may be missing."""
+    since = max(history.reader.now - DAY, get_lifetime(history, machine).start)
+    return history.complete_since > since
 
 
 def _probe_first_start_may_be_restart(history: TaskHistory, machine: Machine) -> bool:
@@ -125,7 +131,7 @@ def check_repeated_restarts(context: RuleContext) -> Iterator[Finding]:
         restarts = [task for task in _fetch_restarts(history, machine) if task.start_time > since]
         if len(restarts) >= MIN_REPORTED_RESTARTS:
             moments = [task.start_time for task in restarts]
-            occasions = format_occasions(moments, times, history.complete_since)
+            occasions = format_occasions(moments, times, _may_lack_tasks_of_day(history, machine))
             users = join_truncated(sorted({format_user(task, machine) for task in restarts}))
             descriptions.append(f"{machine.short} {occasions} by {users}")
     if descriptions:

@@ -106,7 +106,7 @@ def _explain_occasions(history: TaskHistory, crashes: list[Boot]) -> str:
         is_recurring = len(crashes) >= MIN_RECURRING_CRASHES
         count = f"{len(crashes)} or more times" if is_recurring else "repeatedly"
         return f"{count} {times.format_when(*moments)}"
-    return format_occasions(moments, times, history.find_start_of_record([node]))
+    return format_occasions(moments, times, min(moments) < history.find_start_of_record([node]))
 
 
 def _probe_ha_in_use(reader: ClusterReader) -> bool:
