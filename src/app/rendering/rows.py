@@ -31,6 +31,10 @@ MEMORY_EXPLANATION = "as seen inside the guest, unless marked"
 OFF_DURING_BACKUP = "the guest is off and QEMU runs only for the backup"
 YES_OR_NO = {True: "yes", False: "no", None: ""}
 EMPTY_CELL = "-"
+PENDING_UNTIL_BY_TYPE = {
+    "qemu": "Proxmox next starts or reboots this VM (a reboot from inside does not count)",
+    "lxc": "the next start or reboot",
+}
 SHARED_SPACE_BY_TYPE = {"rbd": "Ceph OSDs", "cephfs": "Ceph OSDs", "pbs": "datastore"}
 SIGNIFICANT_ZFS_CACHE = 0.1  # of a node's memory; its line omits a smaller cache
 
@@ -285,7 +289,8 @@ def _format_remarks(machine: Machine) -> list[str]:
     if machine.start_error:
         remarks.append(f"Start failed {machine.start_error_time}: {quote(machine.start_error)}")
     if machine.pending_changes:
-        remarks.append(f"Pending until the next start: {join_truncated(machine.pending_changes)}")
+        changes = join_truncated(machine.pending_changes)
+        remarks.append(f"Pending until {PENDING_UNTIL_BY_TYPE[machine.type]}: {changes}")
     return remarks
 
 

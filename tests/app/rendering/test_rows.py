@@ -242,3 +242,20 @@ def test_a_used_size_of_a_gib_or_more_does_not_show_as_zero(ask, used, total, ex
         ensure_response(recorded, PVE1_STATUS)["data"]["rootfs"] = sizes
 
     assert f", root disk {expected}, " in ask(set_root_disk).text
+
+
+@pytest.mark.parametrize(
+    ("path", "until"),
+    [
+        (
+            "qemu/100",
+            "Proxmox next starts or reboots this VM (a reboot from inside does not count)",
+        ),
+        ("lxc/200", "the next start or reboot"),
+    ],
+)
+def test_a_pending_change_says_what_applies_it(ask, path, until):
+    rows = [{"key": "memory", "value": 128, "pending": 256}]
+    pending = set_response(f"/nodes/pve1/{path}/pending", rows)
+    answer = ask(pending, tool="list_machines", name=path.partition("/")[2])
+    assert f'Pending until {until}: memory from "128" to "256"' in answer.text

@@ -235,7 +235,7 @@ def test_the_values_of_free_text_config_options_are_not_shown(call_on_healthy_cl
     )
     assert "hunter2" not in result.text + str(result.data)
     assert 'reconfigured VM 100 (web) with "-cores 2 -description ..."' in result.text
-    assert "Pending until the next start: description changed, net1 removed" in result.text
+    assert ": description changed, net1 removed" in result.text
 
 
 def test_a_truncated_timeline_keeps_deletions_and_resolved_failures_over_routine_events(
