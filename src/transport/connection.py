@@ -138,6 +138,11 @@ class Connection(HTTPAdapter):
             raise requests.exceptions.InvalidProxyURL from None
 
     @override
+    def request_url(self, request: PreparedRequest, proxies: Any) -> str:
+        """Return the path. HTTPAdapter parses the proxy's URL too, and fails on a bracket in it."""
+        return request.path_url
+
+    @override
     def cert_verify(self, *_: Any) -> None:
         """Do nothing, so that HTTPAdapter does not add the public CAs to our TLS context."""
 

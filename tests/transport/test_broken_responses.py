@@ -2,6 +2,7 @@
 
 import os
 import socket
+from base64 import b64encode
 from contextlib import suppress
 from select import select
 from socketserver import StreamRequestHandler, ThreadingTCPServer
@@ -29,8 +30,8 @@ class Tunnel(StreamRequestHandler):
     """Answers CONNECT with the server's `reply`, and then relays to its `target`, if it has one."""
 
     def handle(self):
-        while self.rfile.readline().strip():
-            pass
+        while line := self.rfile.readline().strip():
+            self.server.lines.append(line)
         self.wfile.write(self.server.reply)
         if self.server.target:
             # Either end may reset its connection instead of closing it.
@@ -49,6 +50,7 @@ class Tunnel(StreamRequestHandler):
 def proxy(cluster, monkeypatch):
     with ThreadingTCPServer(("127.0.0.1", 0), Tunnel) as server:
         server.daemon_threads = True
+        server.lines = []
         server.reply = TUNNEL_ESTABLISHED
         server.target = ("127.0.0.1", urlsplit(cluster.pve.url).port)
         Thread(target=server.serve_forever, args=[0.01]).start()
@@ -121,6 +123,16 @@ def test_a_proxy_password_that_cannot_be_sent_is_blamed_on_the_proxy(
     monkeypatch.setenv("HTTPS_PROXY", refusing_url.replace("//", "//user:has\u0142o@"))
     with pytest.raises(ProxmoxError, match="the proxy is unreachable or misconfigured"):
         ProxmoxClient().get_version()
+
+
+@pytest.mark.parametrize("password", ["se[cret", "se]cret", "[secret]"])
+def test_a_proxy_password_can_have_brackets(configured, proxy, monkeypatch, caplog, password):
+    url = os.environ["HTTPS_PROXY"].replace("//", f"//user:{password}@")
+    monkeypatch.setenv("HTTPS_PROXY", url)
+    caplog.set_level("DEBUG")
+    assert ProxmoxClient().get_version()
+    assert b"Proxy-Authorization: Basic " + b64encode(f"user:{password}".encode()) in proxy.lines
+    assert password not in caplog.text
 
 
 def test_a_get_is_repeated_if_a_tunnel_has_closed(configured, cluster, proxy):
