@@ -94,9 +94,11 @@ def test_real_threads_send_one_list_and_do_not_retry_it(
     assert len(hung) == 1
 
 
-@pytest.mark.parametrize("seconds", [45, 305, 900])
-def test_a_new_server_does_not_touch_the_storage_on_which_pvestatd_hangs(start_host, seconds):
-    host = start_host()
+@pytest.mark.parametrize(
+    ("kind", "seconds"), [("dir", 45), ("dir", 305), ("dir", 900), ("cephfs", 45)]
+)
+def test_a_new_server_does_not_touch_the_storage_on_which_pvestatd_hangs(start_host, kind, seconds):
+    host = start_host(set_storage("usb", type=kind))
     host.fail()
     host.clock.sleep(seconds)
     for call in CALLS:

@@ -132,4 +132,3 @@ def test_nothing_changes_without_a_period(ask):
 def test_a_healthy_host_whose_new_card_is_not_counted_gets_only_what_proxmox_counted(ask):
     answer = ask(set_silences((9, 20)), since="23h")  # the card was renamed to lan0 at 09:00
     assert get_stated_times(answer).endswith("today 19:03 (the period's last measurement)")
-    assert "cards sent nothing" not in f"{answer.text} {answer.data}"

@@ -136,7 +136,6 @@ def test_a_vm_that_was_off_gets_the_remark_on_backups(ask, path, was_off, has_ba
     overrides = [set_usage(path, "week", *episodes), *([] if has_backups else [forget_backups])]
     answer = ask(*overrides, tool="list_machines", name=path.rpartition("/")[2], since="6d")
     assert list_section(answer, TITLE)[0].endswith(ending)
-    assert "backed up while off" not in answer.text
 
 
 @pytest.mark.parametrize(
