@@ -9,7 +9,7 @@ Each of these facts is derived only here. Rules, rows, the timeline and usage re
 - `clones`, `migrated_copies`: whether a machine is a new clone, or what a remote migration left.
 - `runs`: from when to when a machine ran on which node, and which task started or ended each run.
 - `stops`, `stop_times`: why a run ended and, if no task says so, between which two times.
-- `idle_stops`: whether a machine may have run until a stop that ended no run on record.
+- `idle_stops`: whether a stop found its machine stopped, or the machine may have run until then.
 - `initiators`: whether a shutdown was somebody's request, or a step of a backup or of a node.
 - `running_tasks`: whether a task that is still running explains why a machine is off.
 - `pauses`: when a VM may have been paused or frozen.

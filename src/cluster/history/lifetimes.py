@@ -28,6 +28,7 @@ LIFECYCLE_TYPES = frozenset((*ORIGIN_TYPES, "qmdestroy", "vzdestroy"))
 START_TYPES = ("qmstart", "vzstart")
 SHUTDOWN_TYPES = ("qmshutdown", "vzshutdown")
 STOP_TYPES = (*SHUTDOWN_TYPES, "qmstop", "vzstop")
+TYPES_WAITING_FOR_GUEST = (*SHUTDOWN_TYPES, "qmreboot", "vzreboot")
 MIGRATION_TYPES = ("qmigrate", "vzmigrate")
 # A request to HA ends at once. HA then carries it out as root, with a task of one of these types.
 HA_REQUEST_BY_TYPE = (

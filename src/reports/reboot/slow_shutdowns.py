@@ -9,8 +9,9 @@ because it was a retry that followed a long, failed one.
 from typing import NamedTuple
 
 from ...cluster.guests.config import GuestConfig
-from ...cluster.history.lifetimes import SHUTDOWN_TYPES, START_TYPES, STOP_TYPES, list_own_tasks
-from ...cluster.tasks.task import Task, had_no_effect
+from ...cluster.history.idle_stops import list_effective_shutdowns
+from ...cluster.history.lifetimes import SHUTDOWN_TYPES
+from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...diagnostics.explanations.kills import HA_SHUTDOWN_TIMEOUT, NODE_SHUTDOWN_TIMEOUT
 from ...models import Machine
@@ -19,7 +20,6 @@ from ...text.names import format_names_or_ids
 from ...text.times import TimeFormatter
 from .situation import Reboot
 
-TYPES_WITH_SHUTDOWN = (*SHUTDOWN_TYPES, "qmreboot", "vzreboot")
 MAX_KILL_SECONDS = 15  # after the timeout, Proxmox waits 10 s for SIGTERM to work
 
 
@@ -67,30 +67,13 @@ def _get_limit(machine: Machine, config: GuestConfig | None) -> int | None:
 
 def _find_slow_task(history: TaskHistory, machine: Machine, limit: int) -> Task | None:
     """Return the last task that reached the limit, unless a later one has succeeded within it."""
-    for task in reversed(_list_shutdowns(history, machine)):
+    for task in reversed(list_effective_shutdowns(history, machine)):
         if _compute_duration(task) < limit:
             if task.succeeded:
                 return None
         elif task.type != "vzreboot":  # it includes a start
             return task
     return None
-
-
-def _list_shutdowns(history: TaskHistory, machine: Machine) -> list[Task]:
-    """Return the finished tasks that asked a machine to shut down while it ran, oldest first."""
-    shutdowns = []
-    off_since = 0
-    for task in list_own_tasks(history, machine):
-        if task.type in START_TYPES:
-            off_since = 0
-        is_shutdown = task.type in TYPES_WITH_SHUTDOWN and task.guest_type == machine.type
-        # A second request finds the VM off, perhaps after a wait for the lock, and ends with OK.
-        was_off = off_since and task.end_time <= max(task.start_time, off_since) + 1
-        if is_shutdown and not (task.is_running or had_no_effect(task.status) or was_off):
-            shutdowns.append(task)
-        if task.type in STOP_TYPES and task.succeeded:
-            off_since = task.end_time
-    return shutdowns
 
 
 def _compute_duration(task: Task) -> int:
