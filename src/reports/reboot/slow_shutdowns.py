@@ -2,8 +2,7 @@
 
 The node kills a guest after its `down=` or three minutes (`stopall` in PVE/API2/Nodes.pm). HA kills
 a VM after a minute, but no container. A guest without such a task on record is not named, and
-neither is one whose last shutdown was short because it was killed after a shorter timeout, or
-because it was a retry that followed a long, failed one.
+neither is one whose last shutdown was short because it was killed after a shorter timeout.
 """
 
 from typing import NamedTuple
@@ -21,6 +20,7 @@ from ...text.times import TimeFormatter
 from .situation import Reboot
 
 MAX_KILL_SECONDS = 15  # after the timeout, Proxmox waits 10 s for SIGTERM to work
+CONTAINER_REBOOT_TIMEOUT = 60  # by default, a reboot then kills the container, and ends with OK
 
 
 class SlowShutdown(NamedTuple):
@@ -66,14 +66,20 @@ def _get_limit(machine: Machine, config: GuestConfig | None) -> int | None:
 
 
 def _find_slow_task(history: TaskHistory, machine: Machine, limit: int) -> Task | None:
-    """Return the last task that reached the limit, unless a later one has succeeded within it."""
-    for task in reversed(list_effective_shutdowns(history, machine)):
-        if _compute_duration(task) < limit:
-            if task.succeeded:
-                return None
-        elif task.type != "vzreboot":  # it includes a start
-            return task
-    return None
+    """Return the last task that reached the limit, unless a later one was clean and quick."""
+    slow_task = None
+    retry_deadline = 0  # a retry measures only the rest of the guest's shutdown
+    for task in list_effective_shutdowns(history, machine):
+        duration = _compute_duration(task)
+        if task.type == "vzreboot" and duration >= min(limit, CONTAINER_REBOOT_TIMEOUT):
+            continue  # it includes a start, and perhaps a kill
+        if duration >= limit:
+            slow_task = task
+        elif task.succeeded and task.start_time > retry_deadline:
+            slow_task = None
+        if task.failed:
+            retry_deadline = task.end_time + limit
+    return slow_task
 
 
 def _compute_duration(task: Task) -> int:

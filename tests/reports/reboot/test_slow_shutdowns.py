@@ -26,7 +26,13 @@ def set_policy(policy):
     return set_response("/cluster/options", {"ha": {"shutdown_policy": policy}})
 
 
+def add_retry(pause, seconds=20, **options):
+    """Add a shutdown that begins `pause` seconds after the end of LONG_FAILURE."""
+    return add_task_at(-9 * DAY + 600 + pause, "qmshutdown", 100, seconds=seconds, **options)
+
+
 SLOW = add_shutdown(300)
+LONG_FAILURE = add_shutdown(600, status=TIMEOUT_ERROR)
 
 
 @pytest.fixture
@@ -86,6 +92,17 @@ NAMED = {
         "3 min",
         "took 5 min",
     ),
+    "a quick retry": ([LONG_FAILURE, add_retry(180)], "3 min", "failed after 10 min"),
+    "a quick retry of a failed retry": (
+        [LONG_FAILURE, add_retry(100, 60, status=TIMEOUT_ERROR), add_retry(200)],
+        "3 min",
+        "failed after 10 min",
+    ),
+    "a container's reboot may have killed it since": (
+        [add_shutdown(200, "vzshutdown", 9, 200), add_shutdown(63, "vzreboot", 2, 200)],
+        "3 min",
+        "took 3 min 20 s",
+    ),
     "a forced stop since": ([SLOW, add_shutdown(2, "qmstop", days_ago=2)], "3 min", "took 5 min"),
     "a running shutdown": ([SLOW, add_task_at(HOUR, "qmshutdown", 100, status=None)], "3 min", "5"),
     "a container's long reboot since": (
@@ -108,6 +125,8 @@ QUIET = {
     "just within the limit": [add_shutdown(179)],
     "a longer down=": [SLOW, set_startup("down=600")],
     "a quick shutdown since": [SLOW, add_shutdown(20, days_ago=2)],
+    "a quick shutdown too late for a retry": [LONG_FAILURE, add_retry(181)],
+    "a quick shutdown after a retry": [LONG_FAILURE, add_retry(5), add_shutdown(20, "qmreboot", 2)],
     "a container's quick reboot since": [
         add_shutdown(200, "vzshutdown", 9, 200),
         add_shutdown(20, "vzreboot", 2, 200),
