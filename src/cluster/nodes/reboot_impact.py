@@ -235,6 +235,11 @@ def _fetch_names_on_unread_thin_pools(
     return {storage.storage for storage in storages if storage.type == "lvmthin"}
 
 
+def probe_ha_freezes_machines(reader: ClusterReader) -> bool:
+    """Whether HA is disarmed in mode "freeze". An armed HA uses the HA state freeze too."""
+    return any(row.get("resource_mode") == "freeze" for row in reader.fetch_list(HA_STATUS))
+
+
 def probe_ha_ignores_machines(reader: ClusterReader) -> bool:
     """Whether HA is disarmed in mode "ignore". /cluster/resources keeps the HA states even then."""
     return any(row.get("resource_mode") == "ignore" for row in reader.fetch_list(HA_STATUS))

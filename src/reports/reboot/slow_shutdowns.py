@@ -3,6 +3,10 @@
 The node kills a guest after its `down=` or three minutes (`stopall` in PVE/API2/Nodes.pm). HA kills
 a VM after a minute, but no container. A guest without such a task on record is not named, and
 neither is one whose last shutdown was short because it was killed after a shorter timeout.
+
+If HA is disarmed in mode "freeze", its VMs get no shutdown at all: the node leaves them to HA,
+which exits at once (`shutdown_request` in PVE/HA/LRM.pm). Arming HA is no remedy to advise, because
+it restores fencing.
 """
 
 from typing import NamedTuple
@@ -10,6 +14,7 @@ from typing import NamedTuple
 from ...cluster.guests.config import GuestConfig
 from ...cluster.history.idle_stops import list_effective_shutdowns
 from ...cluster.history.lifetimes import SHUTDOWN_TYPES
+from ...cluster.nodes.reboot_impact import probe_ha_freezes_machines
 from ...cluster.tasks.task import Task
 from ...cluster.tasks.task_lists import TaskHistory
 from ...diagnostics.explanations.kills import HA_SHUTDOWN_TIMEOUT, NODE_SHUTDOWN_TIMEOUT
@@ -32,13 +37,31 @@ class SlowShutdown(NamedTuple):
 def explain_slow_shutdowns(
     history: TaskHistory, reboot: Reboot, migrating: list[Machine]
 ) -> list[str]:
+    running = [machine for machine in reboot.running if not machine.is_halted]
+    is_disarmed = probe_ha_freezes_machines(reboot.reader)
+    abandoned = [m for m in running if is_disarmed and m.managed and m.type == "qemu"]
     slow = [
         SlowShutdown(machine, limit, task)
-        for machine in reboot.running
-        if not (machine.is_halted or machine.lock == "migrate" or machine in migrating)
+        for machine in running
+        if not (machine.lock == "migrate" or machine in migrating or machine in abandoned)
         if (limit := _get_limit(machine, reboot.configs.get(machine.vm_id))) is not None
         if (task := _find_slow_task(history, machine, limit))
     ]
+    return _describe_abandoned_vms(reboot.node, abandoned) + _explain_slow_guests(reboot, slow)
+
+
+def _describe_abandoned_vms(node: str, vms: list[Machine]) -> list[str]:
+    if not vms:
+        return []
+    text = (
+        f"While HA is disarmed, rebooting {node} may force off {format_names_or_ids(vms)}, which "
+        f"can lose data. First shut {inflect(vms, 'it', 'each')} down from its own operating "
+        "system."
+    )
+    return [text]
+
+
+def _explain_slow_guests(reboot: Reboot, slow: list[SlowShutdown]) -> list[str]:
     if not slow:
         return []
     times = reboot.reader.fetch_time_formatter()

@@ -3,7 +3,13 @@
 import pytest
 
 from tests.support.events import add_task_at
-from tests.support.overrides import ensure_response, set_machine, set_resource, set_response
+from tests.support.overrides import (
+    ensure_response,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.periods import list_section
 from tests.support.replay import record_requests
 from tests.support.tasks import DAY, HOUR
@@ -181,3 +187,38 @@ def test_several_guests_share_a_line_that_names_all(list_risks, monkeypatch):
         "; a task of VM 112 (agentok) reached the limit too. Ask the user how to shut them down "
         "cleanly."
     )
+
+
+def disarm_ha(mode):
+    fields = {"type": "fencing", "armed-state": "disarmed", "resource_mode": mode}
+    return set_row("/cluster/ha/status/current", "id", "fencing", **fields)
+
+
+FROZEN_BY_HA = [set_machine(name, hastate="freeze") for name in ("qemu/100", "qemu/112", "lxc/200")]
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [[], [SLOW], [UNDER_HA, set_policy("migrate")], [set_machine("qemu/101", hastate="freeze")]],
+    ids=["no shutdown on record", "slow", "not frozen yet", "another is stopped"],
+)
+def test_a_disarmed_ha_gives_its_running_vms_no_shutdown(list_risks, overrides):
+    (risk,) = list_risks(disarm_ha("freeze"), *FROZEN_BY_HA, *overrides)
+    assert risk == (
+        "While HA is disarmed, rebooting pve1 may force off VM 100 (web), VM 112 (agentok), which "
+        "can lose data. First shut each down from its own operating system."
+    )
+
+
+@pytest.mark.parametrize(
+    ("overrides", "limit"),
+    [
+        (FROZEN_BY_HA, "1 min"),
+        ([*FROZEN_BY_HA, disarm_ha("ignore")], "3 min"),
+        ([disarm_ha("freeze")], "3 min"),
+    ],
+    ids=["HA is armed", "HA ignores its machines", "HA does not manage it"],
+)
+def test_other_vms_keep_their_time_to_shut_down(list_risks, overrides, limit):
+    (risk,) = list_risks(SLOW, *overrides)
+    assert f"VM 100 (web) would get {limit} to shut down" in risk
