@@ -32,14 +32,14 @@ class Ttl:
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
     GUEST_NAMES = MINUTE  # on an offline node
     NODE_METRICS = MINUTE
+    PACKAGES = MINUTE  # an upgrade in a shell leaves no task
     MISSING_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
-    PACKAGES = 10 * MINUTE  # an upgrade in a shell leaves no task
     SERVICES = 10 * MINUTE
     REPLICATION_STATUS = 10 * MINUTE
     RECENT_DISK_LIST = 10 * MINUTE  # in list_storage
-    SLOW_PROBLEM = 10 * MINUTE  # a response that shows a problem, if its request was slow
+    SLOW_PROBLEM = 10 * MINUTE  # at most, for a slow request whose response shows a problem
     BACKUP_VOLUMES = HOUR
     CEPH_HOSTS = HOUR
     CERTIFICATES = HOUR

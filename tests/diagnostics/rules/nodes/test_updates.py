@@ -129,8 +129,8 @@ def set_package(name, installed, available):
 
 @pytest.mark.parametrize(
     ("seconds", "pause", "is_read_anew"),
-    [(1, 5, True), (2.5, 500, False), (2.5, 700, True), (9, 500, False)],
-    ids=["fast", "slow", "slow, ten minutes ago", "after its timeout"],
+    [(1, 5, True), (2.5, 45, False), (2.5, 61, True), (9, 45, False)],
+    ids=["fast", "slow", "slow, a minute ago", "after its timeout"],
 )
 def test_pending_updates_are_read_anew_unless_that_was_slow(
     monkeypatch, seconds, pause, is_read_anew
@@ -178,8 +178,8 @@ def test_a_slow_node_has_its_current_notices(monkeypatch, seconds):
     assert "Kernel 7.9.9-1-pve is installed" in later
 
 
-@pytest.mark.parametrize(("pause", "is_read_anew"), [(590, False), (610, True)])
-def test_a_list_without_updates_is_kept_for_ten_minutes(monkeypatch, pause, is_read_anew):
+@pytest.mark.parametrize(("pause", "is_read_anew"), [(55, False), (61, True)])
+def test_a_list_without_updates_is_kept_for_a_minute(monkeypatch, pause, is_read_anew):
     _, later = list_problems_around_an_upgrade(monkeypatch, [], pause)
     assert ("Kernel 7.9.9-1-pve is installed" in later) is is_read_anew
 
@@ -190,7 +190,7 @@ def test_a_package_list_from_before_the_last_refresh_is_read_again(monkeypatch):
     client = new_client()
     for _ in range(2):
         assert "no updates on pve1, pve2, pve3 (" in " ".join(client.get_overview().good_news)
-    cluster.clock.sleep(120)
+    cluster.clock.sleep(30)
     refresh = add_finished_task("aptupdate", "", -1)
     cluster.change_to(healthy_recording(refresh, use_health_recording("updates", "updates wait")))
     overview = client.get_overview()
