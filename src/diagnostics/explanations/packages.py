@@ -47,12 +47,15 @@ def describe_incomplete_packages(node: str, names: list[str]) -> str:
     """Warn of incomplete packages, and give the steps that repair them.
 
     dpkg --configure skips a half-installed package without an error, so APT has to follow. The
-    command is named because apt upgrade is unsafe on Proxmox VE.
+    command is named because apt upgrade is unsafe on Proxmox VE. If a package has failed to unpack,
+    APT refuses to work without --fix-broken. With it, APT removes what it cannot complete.
     """
     return (
         f"Not completely installed on {node}: {join_truncated(names)}. Do not reboot the node "
         "until its upgrade has finished and dpkg --audit there lists no incomplete package. If no "
-        "upgrade is running, run dpkg --configure -a, and then apt dist-upgrade."
+        "upgrade is running, run dpkg --configure -a, and then apt dist-upgrade --fix-broken. "
+        "Answer n if it would remove proxmox-ve, ceph, zfsutils-linux or anything that you are "
+        "unsure of."
     )
 
 

@@ -15,7 +15,8 @@ REBOOT_ADVICE = {"tool": "list_machines", "node": "pve1"}
 WARNING = (
     "WARNING: Not completely installed on pve1: {}. Do not reboot the node until its upgrade has "
     "finished and dpkg --audit there lists no incomplete package. If no upgrade is running, run "
-    "dpkg --configure -a, and then apt dist-upgrade."
+    "dpkg --configure -a, and then apt dist-upgrade --fix-broken. Answer n if it would remove "
+    "proxmox-ve, ceph, zfsutils-linux or anything that you are unsure of."
 )
 
 
