@@ -61,7 +61,9 @@ class PackageChange(NamedTuple):
 
 
 class AptRun(NamedTuple):
-    """One of APT's transactions. Its packages are its plan, which only a success has carried out.
+    """One of APT's transactions. Its packages are only its plan.
+
+    After Ctrl-C between two calls of dpkg, APT logs its whole plan as a success.
 
     Attributes:
         end_time: 0 if it has not ended, or was interrupted.

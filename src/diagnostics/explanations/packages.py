@@ -10,6 +10,7 @@ from ...cluster.nodes.apt_history import AptResult, AptRun, PackageChange, fetch
 from ...text.formatting import (
     format_repeat_count,
     group_by,
+    inflect,
     join_present,
     join_truncated,
     pluralize,
@@ -36,7 +37,7 @@ REMARK_BY_ACTION = {  # nouns, which are also true of a plan
 }
 ABORTED_RESULTS = (AptResult.FAILED, AptResult.INTERRUPTED)
 WAIT_ADVICE = "Do not reboot the node while APT is running."
-AUDIT_ADVICE = "Run dpkg --audit there to see whether any package is incomplete now."
+AUDIT_ADVICE = "Do not reboot {} until dpkg --audit there lists no incomplete package."
 MORE_RUNS_HINT = (
     "A short period (since and until) can show more, and pvenode apt history lists all of a "
     "node's runs."
@@ -123,12 +124,12 @@ def _describe_runs(runs: list[AptRun], times: TimeFormatter) -> str:
         count = f"{'up to ' if len(counts) > 1 else ''}{pluralize(max(counts), 'package')}"
         each = f" in each of {len(runs)} runs" if len(runs) > 1 else ""
         joiner = ":" if counts == {len(changes)} else ", including"
-        return f"APT changed {count}{each} {where_and_when}{joiner} {names}."
+        return f"APT logged changes to {count}{each} {where_and_when}{joiner} {names}."
     count = format_repeat_count(len(runs), is_minimum=False) if len(runs) > len(nodes) else ""
     return join_present(
         f"APT started{count} {where_and_when}, and {OUTCOME_BY_RESULT[result]}.",
         names and f"Its plan included {names}.",
-        result in ABORTED_RESULTS and AUDIT_ADVICE,
+        result in ABORTED_RESULTS and AUDIT_ADVICE.format(inflect(nodes, "the node", "a node")),
         separator=" ",
     )
 

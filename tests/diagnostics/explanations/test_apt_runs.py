@@ -24,7 +24,7 @@ from tests.support.replay import record_requests
 from tests.support.scenarios import NOW
 from tests.support.tasks import DAY, HOUR
 
-AUDIT = "Run dpkg --audit there to see whether any package is incomplete now."
+AUDIT = "Do not reboot the node until dpkg --audit there lists no incomplete package."
 EMPTY_PERIOD = {"since": "9h", "until": "6h"}  # of the healthy cluster
 PERIOD_CALLS = {
     "overview": EMPTY_PERIOD,
@@ -58,8 +58,8 @@ def test_a_run_names_its_main_packages(list_runs):
     qemu = build_change("pve-qemu-kvm", old="11.1.1-1", new="11.1.1-2")
     (line,) = list_runs(add_run(3 * DAY, qemu, others=46))
     assert line == (
-        "APT changed 47 packages on pve1 on Mon at 19:03 (3 days ago), including pve-qemu-kvm "
-        "11.1.1-1 to 11.1.1-2."
+        "APT logged changes to 47 packages on pve1 on Mon at 19:03 (3 days ago), including "
+        "pve-qemu-kvm 11.1.1-1 to 11.1.1-2."
     )
 
 
@@ -113,7 +113,7 @@ def test_a_failure_can_have_no_plan(list_runs):
 )
 def test_any_other_action_than_an_upgrade_is_named(list_runs, change, text):
     assert list_runs(add_run(7 * HOUR, build_change("htop", *change)), **EMPTY_PERIOD) == [
-        f"APT changed 1 package on pve1 at 12:03 (7 h ago): {text}."
+        f"APT logged changes to 1 package on pve1 at 12:03 (7 h ago): {text}."
     ]
 
 
@@ -149,8 +149,8 @@ def test_equal_runs_share_a_sentence(list_runs, others, count):
     first = add_run(3 * HOUR, "corosync", others=4)
     (line,) = list_runs(first, add_run(2 * HOUR, "corosync", node="pve3", others=others))
     assert line == (
-        f"APT changed {count} in each of 2 runs on pve1, pve3 between 16:03 and 17:03 (3 h to 2 h "
-        "ago), including corosync 1.0 to 1.1."
+        f"APT logged changes to {count} in each of 2 runs on pve1, pve3 between 16:03 and 17:03 "
+        "(3 h to 2 h ago), including corosync 1.0 to 1.1."
     )
 
 
@@ -162,6 +162,7 @@ def test_repeated_failures_are_counted(list_runs):
 def test_one_failure_on_each_node_needs_no_count(list_runs):
     (line,) = list_runs(*(add_run(HOUR, node=node, status="failed") for node in NODES))
     assert line.startswith("APT started on pve1, pve2, pve3 at ")
+    assert line.endswith(AUDIT.replace("the node", "a node"))
 
 
 def test_other_versions_or_results_get_their_own_sentences(list_runs):
@@ -238,7 +239,7 @@ def test_an_empty_period_keeps_its_note_beside_a_run(ask, call):
         assert note.endswith(ending)
     answer = ask(NEWER_CLUSTER, add_run(7 * HOUR, "htop"), **CALLS[call])
     run, note = list_section(answer, "Activity")
-    assert run.startswith("APT changed")
+    assert run.startswith("APT logged changes to")
     assert note.startswith("No other events are on record")
 
 
@@ -328,7 +329,7 @@ def test_a_mixed_cluster_names_the_nodes_that_cannot_be_read(ask, monkeypatch, c
     urls = record_requests(monkeypatch)
     answer = ask(set_versions("10.0.1", OLDER, NEWER), add_run(7 * HOUR, "ceph"), **CALLS[call])
     assert list_gaps(answer) == [f"package upgrades on pve2: {TOO_OLD}"]
-    assert "APT changed 1 package on pve1" in answer.text
+    assert "APT logged changes to 1 package on pve1" in answer.text
     assert not [url for url in urls if "/pve2/apt/history" in url]
 
 
@@ -340,7 +341,7 @@ def test_a_list_has_the_gap_of_its_own_node_only(ask, call):
 
 def test_an_unknown_version_of_the_serving_node_withholds_no_request(ask):
     failure = set_response("/nodes/pve1/status", None, 500, "got timeout")
-    assert "APT changed" in ask(NEWER_CLUSTER, failure, add_run(HOUR, "ceph", node="pve2")).text
+    assert "APT logged changes to" in ask(NEWER_CLUSTER, failure, add_run(HOUR, "ceph", node="pve2")).text
 
 
 def test_a_call_that_is_out_of_time_waits_only_briefly(ask):
