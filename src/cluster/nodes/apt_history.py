@@ -11,6 +11,7 @@ Known limits:
   only the versions of its own nodes, and of the node that we connect to.
 """
 
+import math
 import re
 from collections.abc import Collection
 from dataclasses import replace
@@ -33,6 +34,7 @@ from ...transport.values import Row, parse_bool, parse_int, parse_rows, parse_ve
 APT_GAP_LABEL = "package upgrades"
 FIRST_VERSION = (9, 2, 31)  # of pve-manager, on the node and on the node that we connect to
 TOO_OLD = f"APT's history needs pve-manager {'.'.join(map(str, FIRST_VERSION))} or later"
+RECENT_DAYS = 14
 MAX_RUN_DURATION = DAY  # Proxmox selects the runs by their start
 MAIN_PACKAGE = re.compile(
     r"proxmox-kernel-\d+\.\d+|pve-manager|pve-qemu-kvm|qemu-server|pve-container|lxc-pve"
@@ -96,10 +98,24 @@ class AptRun(NamedTuple):
         return self.start_time <= span.end and (has_lasted or self.result is AptResult.RUNNING)
 
 
+def fetch_recent_apt_runs(
+    reader: ClusterReader, nodes: Collection[str], horizon: float | None = None
+) -> list[AptRun]:
+    """Return the runs of the last RECENT_DAYS.
+
+    A call about a period passes its start as `horizon`, to share the period's requests.
+    """
+    end = reader.now + 365 * DAY  # a node's clock can be ahead
+    recent = Span(reader.now - RECENT_DAYS * DAY, end)
+    runs = fetch_apt_runs(reader, nodes, Span(min(horizon or recent.start, recent.start), end))
+    return [run for run in runs if run.overlaps(recent)]
+
+
 def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) -> list[AptRun]:
     """Return the runs within a span, oldest first, except successes that changed nothing."""
     reader.prefetch(STATUS, nodes=nodes)
-    fetch = partial(_fetch_node_runs, reader, max(0, int(span.start) - MAX_RUN_DURATION))
+    start = min(span.start, reader.now - RECENT_DAYS * DAY)  # all recent spans share one request
+    fetch = partial(_fetch_node_runs, reader, max(0, int(start) - MAX_RUN_DURATION))
     workers = {node: reader.api.submit(fetch, node) for node in nodes}
     results = {node: worker.result() for node, worker in workers.items()}
     runs = []
@@ -128,9 +144,14 @@ def _fetch_node_runs(
     if _fetch_version(reader, node) < FIRST_VERSION:
         return TOO_OLD
     path = f"nodes/{node}/apt/history?since={since}"
-    # With a reader of its own, a timeout casts no doubt on the node's other responses.
-    own_reader = reader.with_timeout(GRACE_TIMEOUT if reader.is_out_of_time else DETAIL_TIMEOUT)
-    return own_reader.fetch(Endpoint(path, NO_GAP, parse=partial(_parse_runs, node)))
+    timeout = GRACE_TIMEOUT if reader.is_out_of_time else DETAIL_TIMEOUT
+    endpoint = Endpoint(path, NO_GAP, timeout, parse=partial(_parse_runs, node))
+    return reader.derive(_build_history_reader).fetch(endpoint)
+
+
+def _build_history_reader(reader: ClusterReader) -> ClusterReader:
+    """With a reader of its own, a timeout casts no doubt on the node's other responses."""
+    return reader.with_timeout(math.inf)  # each request has its own timeout
 
 
 def _probe_any_node_has_history(reader: ClusterReader) -> bool:

@@ -6,7 +6,14 @@ period. A repair leaves no record, so a failed run is reported as a fact, not as
 
 from collections.abc import Collection
 
-from ...cluster.nodes.apt_history import AptResult, AptRun, PackageChange, fetch_apt_runs
+from ...cluster.nodes.apt_history import (
+    RECENT_DAYS,
+    AptResult,
+    AptRun,
+    PackageChange,
+    fetch_apt_runs,
+    fetch_recent_apt_runs,
+)
 from ...text.formatting import (
     format_repeat_count,
     group_by,
@@ -16,10 +23,9 @@ from ...text.formatting import (
     pluralize,
 )
 from ...text.period import Span
-from ...text.times import DAY, TimeFormatter
+from ...text.times import TimeFormatter
 from ...transport.reader import ClusterReader
 
-RECENT_DAYS = 14
 MAX_RECENT_SENTENCES = 3
 MAX_PERIOD_SENTENCES = 6
 MAX_NAMED_CHANGES = 15  # all main packages, with several kernels
@@ -62,7 +68,7 @@ def describe_incomplete_packages(node: str, names: list[str]) -> str:
 
 def explain_recent_apt_runs(reader: ClusterReader, nodes: Collection[str]) -> list[str]:
     """Describe the notable runs of the last two weeks."""
-    runs = _fetch_recent_runs(reader, nodes)
+    runs = fetch_recent_apt_runs(reader, nodes)
     notable = list(filter(_is_notable, runs))
     sentences, shown_count = _explain_runs(reader, notable, MAX_RECENT_SENTENCES)
     if shown_count < len(notable):
@@ -84,16 +90,11 @@ def explain_apt_runs_of_period(
 
 def explain_unresolved_apt_run(reader: ClusterReader, node: str) -> list[str]:
     """Describe a node's last run of the last two weeks, unless it has succeeded."""
-    runs = [run for run in _fetch_recent_runs(reader, [node]) if run.is_unresolved]
+    runs = [run for run in fetch_recent_apt_runs(reader, [node]) if run.is_unresolved]
     if not runs:
         return []
     text = _describe_runs(runs, reader.fetch_time_formatter())
     return [text if runs[0].result in ABORTED_RESULTS else f"{text} {WAIT_ADVICE}"]
-
-
-def _fetch_recent_runs(reader: ClusterReader, nodes: Collection[str]) -> list[AptRun]:
-    end = reader.now + 365 * DAY  # a node's clock can be ahead
-    return fetch_apt_runs(reader, nodes, Span(reader.now - RECENT_DAYS * DAY, end))
 
 
 def _is_notable(run: AptRun) -> bool:

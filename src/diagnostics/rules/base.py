@@ -114,7 +114,7 @@ class RuleContext:
         self.short_list = short_list
         self.too_full = too_full
         self.may_wake_disks = may_wake_disks
-        self._horizon = horizon
+        self.horizon = horizon
         self._snapshot = snapshot  # fetched on first use, so that only the rules that need it wait
         self._lock = Lock()
 
@@ -182,10 +182,10 @@ class RuleContext:
                 # The overview requests the other nodes' guest lists in any case.
                 listed = sorted(reader.reporting) if self.topic is Topic.CLUSTER else []
                 machines = fetch_machines_with_names(reader, fetch_machines(reader, silent, listed))
-                nodes = () if self._horizon is None else self.node_names
+                nodes = () if self.horizon is None else self.node_names
                 ids = {machine.vm_id for machine in machines}
                 self._snapshot = fetch_machines_and_history(
-                    reader, machines, ids, nodes, self._horizon or 0
+                    reader, machines, ids, nodes, self.horizon or 0
                 )
             return self._snapshot
 

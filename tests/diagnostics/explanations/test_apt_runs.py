@@ -137,6 +137,25 @@ def test_runs_that_are_not_notable_get_no_words(list_runs, call, state):
     assert not list_runs(*NOT_NOTABLE[state], **CALLS[call])
 
 
+@pytest.mark.parametrize(
+    ("runs", "has_good_news"),
+    [
+        ([add_run(HOUR, "proxmox-kernel-7.0", status="failed")], False),
+        ([add_run(13 * DAY, "proxmox-kernel-7.0", status="interrupted")], False),
+        ([add_run(60, "proxmox-kernel-7.0", status="running")], False),
+        (NOT_NOTABLE["a failure before a success"], True),
+        (NOT_NOTABLE["over two weeks ago"], True),
+    ],
+    ids=["failed", "interrupted", "running", "succeeded since", "over two weeks ago"],
+)
+@pytest.mark.parametrize("arguments", [{}, EMPTY_PERIOD, {"since": "30d"}], ids=str)
+def test_good_news_on_updates_needs_a_successful_last_run(ask, arguments, runs, has_good_news):
+    overview = ask(NEWER_CLUSTER, *runs, **arguments).data
+    nodes = "pve1, pve2, pve3" if has_good_news else "pve2, pve3"
+    assert f"no updates on {nodes} (" in " ".join(overview["good_news"])
+    assert not overview["attention"]
+
+
 def test_the_advice_on_a_reboot_has_only_the_nodes_own_last_run(list_runs):
     assert not list_runs(add_run(HOUR, node="pve2", status="failed"), **REBOOT_ADVICE)
     runs = add_run(DAY, "pve-manager", status="failed"), add_run(HOUR, "pve-manager")
@@ -265,6 +284,7 @@ def test_a_lookup_covers_the_nodes_of_the_guests_tasks_since_the_start(list_runs
     [
         *((CALLS[call], NODES) for call in ("recent", "overview", "all machines")),
         *((CALLS[call], ["pve1"]) for call in ("node", "lookup", "reboot")),
+        ({"since": "30d"}, NODES),
         ({"tool": "list_machines", "name": "100"}, []),
         ({"tool": "list_machines"}, []),
         ({"tool": "list_storage"}, []),
@@ -279,11 +299,14 @@ def test_each_node_is_asked_once_and_never_for_its_updates(ask, monkeypatch, arg
     assert not [url for url in urls if "/apt/update" in url]
 
 
-def test_the_request_begins_a_day_before_the_period_and_has_no_end(ask, monkeypatch):
+@pytest.mark.parametrize(("since", "days"), [("9h", 15), ("30d", 31)])
+def test_the_request_begins_a_day_before_the_period_or_the_recent_runs(
+    ask, monkeypatch, since, days
+):
     urls = record_requests(monkeypatch)
-    ask(NEWER_CLUSTER, **PERIOD_CALLS["node"])
+    ask(NEWER_CLUSTER, **PERIOD_CALLS["node"] | {"since": since})
     (url,) = (url for url in urls if "/apt/history" in url)
-    assert url.endswith(f"/apt/history?since={NOW - 9 * HOUR - DAY}")
+    assert url.endswith(f"/apt/history?since={NOW - days * DAY}")
 
 
 def test_a_slow_status_does_not_cost_a_lookup_the_runs_of_a_former_node(list_runs):
@@ -341,7 +364,10 @@ def test_a_list_has_the_gap_of_its_own_node_only(ask, call):
 
 def test_an_unknown_version_of_the_serving_node_withholds_no_request(ask):
     failure = set_response("/nodes/pve1/status", None, 500, "got timeout")
-    assert "APT logged changes to" in ask(NEWER_CLUSTER, failure, add_run(HOUR, "ceph", node="pve2")).text
+    assert (
+        "APT logged changes to"
+        in ask(NEWER_CLUSTER, failure, add_run(HOUR, "ceph", node="pve2")).text
+    )
 
 
 def test_a_call_that_is_out_of_time_waits_only_briefly(ask):

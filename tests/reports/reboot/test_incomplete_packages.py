@@ -29,7 +29,9 @@ MANAGER = set_package("pve-manager", ManagerVersion="9.2.11/1")
 UNPACKED = set_package("qemu-server", "UnPacked")
 
 
-@pytest.mark.parametrize("state", ["UnPacked", "HalfConfigured", "HalfInstalled", "TriggersPending"])
+@pytest.mark.parametrize(
+    "state", ["UnPacked", "HalfConfigured", "HalfInstalled", "TriggersPending"]
+)
 @pytest.mark.parametrize("arguments", [{}, REBOOT_ADVICE], ids=str)
 def test_an_incomplete_package_gets_a_warning(ask, arguments, state):
     answer = ask(MANAGER, set_package("qemu-server", state), **arguments)
