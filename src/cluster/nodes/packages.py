@@ -14,7 +14,13 @@ from ...transport.values import parse_rows
 
 # Only the repositories of Proxmox VE have these, and not those of Ceph or the Backup Server.
 PVE_PACKAGES = ("pve-manager", "proxmox-ve")
-INCOMPLETE_STATES = ("UnPacked", "HalfConfigured", "HalfInstalled", "TriggersPending")
+INCOMPLETE_STATES = (
+    "UnPacked",
+    "HalfConfigured",
+    "HalfInstalled",
+    "TriggersAwaited",
+    "TriggersPending",
+)
 SLOW_RESPONSE_SECONDS = 2.0
 
 

@@ -30,7 +30,7 @@ UNPACKED = set_package("qemu-server", "UnPacked")
 
 
 @pytest.mark.parametrize(
-    "state", ["UnPacked", "HalfConfigured", "HalfInstalled", "TriggersPending"]
+    "state", ["UnPacked", "HalfConfigured", "HalfInstalled", "TriggersAwaited", "TriggersPending"]
 )
 @pytest.mark.parametrize("arguments", [{}, REBOOT_ADVICE], ids=str)
 def test_an_incomplete_package_gets_a_warning(ask, arguments, state):
