@@ -2,12 +2,8 @@
 
 from collections import defaultdict
 
-from ..cluster.backups.backups import (
-    NO_BACKUP,
-    fetch_backup_jobs,
-    find_due_backups,
-    probe_no_enabled_job,
-)
+from ..cluster.backups.backups import NO_BACKUP, fetch_backup_jobs, find_due_backups
+from ..cluster.backups.job_config import probe_no_enabled_job
 from ..cluster.backups.record import fetch_backup_record
 from ..cluster.backups.search import list_backup_tasks_since
 from ..cluster.guests.machines import ignore_backup_processes

@@ -23,7 +23,7 @@ def parse_number(value: object) -> float | None:
         return None
     try:
         number = float(value)
-    except ValueError:
+    except ValueError, OverflowError:
         return None
     return number if 0 <= number < MAX_NUMBER else None
 

@@ -7,7 +7,6 @@ without a storage counts only if its logs prove that it writes to "local".
 
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import partial
 from typing import NamedTuple
 
 from ...models import Machine, Storage
@@ -24,7 +23,7 @@ from ..storage.storages import (
 )
 from ..tasks.backup_targets import DEFAULT_TARGET
 from ..tasks.vzdump_log import BackupLog, BackupResult
-from .backups import BackupJobRow, fetch_enabled_jobs, get_job_target, job_includes_machine
+from .job_config import JobConfig, fetch_enabled_jobs
 from .record import BackupRecord
 from .search import find_nodes_with_local_default
 
@@ -42,7 +41,7 @@ class Guest(NamedTuple):
     """A machine, its enabled jobs for one storage, and its known archives there, newest first."""
 
     machine: Machine
-    jobs: list[BackupJobRow]
+    jobs: list[JobConfig]
     archives: list[Archive]
 
 
@@ -96,14 +95,13 @@ def _fetch_storages(
 
 
 def _index_guests(
-    jobs: list[BackupJobRow], machines: list[Machine], nodes_with_local_default: set[str]
+    jobs: list[JobConfig], machines: list[Machine], nodes_with_local_default: set[str]
 ) -> Guests:
     guests: Guests = {}
     for job in jobs:
-        target = get_job_target(job)
-        for machine in filter(partial(job_includes_machine, job), machines):
-            is_local = target == DEFAULT_TARGET and machine.node in nodes_with_local_default
-            storage = DEFAULT_STORAGE if is_local else target.storage
+        for machine in filter(job.includes, machines):
+            is_local = job.target == DEFAULT_TARGET and machine.node in nodes_with_local_default
+            storage = DEFAULT_STORAGE if is_local else job.target.storage
             guests.setdefault((machine.vm_id, storage), Guest(machine, [], [])).jobs.append(job)
     return guests
 

@@ -1,64 +1,26 @@
-"""Backup jobs, their schedules, and the results recorded in the logs of backup tasks."""
+"""The schedules of backup jobs, and the results recorded in the logs of backup tasks."""
 
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypedDict
 from urllib.parse import quote as escape
 
 from ...models import Machine
-from ...text.sanitize import quote, sanitize
+from ...text.sanitize import quote
 from ...text.times import DAY, HOUR, MINUTE
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.reader import ClusterReader
-from ...transport.values import Flag, Number, parse_bool, parse_int, parse_rows
+from ...transport.values import parse_int, parse_rows
 from ..history.lifetimes import existed_at
 from ..history.locations import find_node_at
-from ..tasks.backup_targets import (
-    DEFAULT_TARGET,
-    UNKNOWN_TARGET,
-    Target,
-    TargetKind,
-    parse_directory,
-)
+from ..tasks.backup_targets import DEFAULT_TARGET, UNKNOWN_TARGET, Target, TargetKind
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.vzdump_log import BackupLog, BackupResult, parse_storage_name
+from .job_config import BACKUP_JOBS, GuestSelection, JobConfig, parse_guest_selection
 
-BackupJobRow = TypedDict(
-    "BackupJobRow",
-    {
-        "id": str,
-        "comment": str,
-        "enabled": Flag,
-        "schedule": str,
-        "next-run": Number,
-        "storage": str,
-        "dumpdir": str,  # in place of a storage
-        "node": str,
-        "pool": str,
-        "vmid": str,
-        "all": Flag,
-        "exclude": str,
-        "mode": str,  # snapshot, suspend or stop
-        "prune-backups": dict[str, Number],
-        "maxfiles": Number,  # before Proxmox VE 9
-        "remove": Flag,
-        "protected": Flag,  # its backups are never pruned
-        "script": str,  # a hook script
-        "repeat-missed": Flag,
-    },
-    total=False,
-)
-
-JOB_DEFAULTS = {"enabled": 1, "remove": 1}
-BACKUP_JOBS: Endpoint[list[BackupJobRow]] = Endpoint(
-    "cluster/backup",
-    "backup jobs",
-    parse=lambda rows: [JOB_DEFAULTS | row for row in parse_rows(rows)],
-)
 SCHEDULE_PATH = "cluster/jobs/schedule-analyze?schedule={}&starttime={}&iterations=100"
 SCHEDULE_GAP_LABEL = "missed backups"
 # Proxmox lists at most 100 runs of a schedule. That covers one day of a job that runs every
@@ -75,17 +37,23 @@ NO_BACKUP = BackupResult(0, "")
 
 @dataclass(frozen=True, eq=False)
 class BackupJob:
-    """A scheduled backup job, as configured in Datacenter > Backup."""
+    """A backup job with its machines and its past due times."""
 
-    id: str
-    name: str  # the ID and the comment. Example: nightly ("Offsite copies")
-    enabled: bool
-    target: Target
+    config: JobConfig
     machines: list[Machine]
-    row: BackupJobRow
     due_times: frozenset[int]  # those of the last three months that Proxmox lists
     last_due: int  # 0 if unknown
     missed_before: float  # a machine whose last backup ended before this time has missed one
+
+    @property
+    def name(self) -> str:
+        """The ID and the comment. Example: nightly ("Offsite copies")."""
+        job_id, comment = self.config.id, self.config.comment
+        return f"{job_id} ({quote(comment)})" if comment else job_id
+
+    @property
+    def target(self) -> Target:
+        return self.config.target
 
     def was_last_due_for(self, task: Task) -> bool:
         """Whether a task started when the job was last due."""
@@ -109,9 +77,9 @@ type DueBackups = dict[tuple[int, Target], tuple[BackupJob, Machine]]  # by vm_i
 
 def fetch_backup_jobs(reader: ClusterReader, machines: list[Machine]) -> list[BackupJob]:
     """Return all backup jobs. `BackupJob.machines` contains only machines from `machines`."""
-    rows = reader.fetch_list(BACKUP_JOBS)
-    reader.prefetch(*(endpoint for row in rows for endpoint in build_schedule_endpoints(row)))
-    return [_fetch_job(reader, row, machines) for row in rows]
+    configs = reader.fetch_list(BACKUP_JOBS)
+    reader.prefetch(*(*build_schedule_endpoints(config) for config in configs))
+    return [_fetch_job(reader, config, machines) for config in configs]
 
 
 def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
@@ -123,7 +91,7 @@ def find_due_backups(jobs: list[BackupJob]) -> DueBackups:
         (machine.vm_id, job.target): (job, machine)
         for job in sorted(jobs, key=lambda job: job.last_due)
         for machine in job.machines
-        if job.enabled
+        if job.config.enabled
     }
 
 
@@ -132,8 +100,8 @@ def fetch_backup_job_name(reader: ClusterReader, log: BackupLog) -> str:
 
     A vzdump log does not name its job, so the logged options are compared with each job's options.
     """
-    rows = [row for row in reader.fetch_list(BACKUP_JOBS) if job_matches_log(row, log)]
-    return get_job_name(rows[0]) if len(rows) == 1 else ""
+    jobs = [job for job in reader.fetch_list(BACKUP_JOBS) if job_matches_log(job, log)]
+    return jobs[0].name if len(jobs) == 1 else ""
 
 
 def probe_lone_guest_of_job(
@@ -148,55 +116,42 @@ def probe_lone_guest_of_job(
         return False
     on_node = [machine for machine in machines if machine.node == task.node]
     return any(
-        [m.vm_id for m in on_node if job_includes_machine(row, m)] == [task.vm_id]
-        for row in reader.fetch_list(BACKUP_JOBS)
-        if get_job_target(row) in log.targets
+        [m.vm_id for m in on_node if job.includes(m)] == [task.vm_id]
+        for job in reader.fetch_list(BACKUP_JOBS)
+        if job.target in log.targets
     )
 
 
-def job_matches_log(job: BackupJobRow, log: BackupLog) -> bool:
+def job_matches_log(job: JobConfig, log: BackupLog) -> bool:
     """Whether a task has a job's node, target and selection of machines."""
-    if job.get("node") not in (None, "", log.task.node):
+    if not job.runs_on(log.task.node) or job.target not in log.targets:
         return False
-    if get_job_target(job) not in log.targets:
-        return False
-    logged = _parse_command(log.command)
-    if job.get("pool"):
-        return logged["pool"] == str(job["pool"])
-    if job.get("vmid"):
-        return bool(logged["vmid"]) and _parse_vm_ids(logged["vmid"]) <= _parse_vm_ids(job["vmid"])
-    return parse_bool(logged["all"])
+    logged = parse_selection(log.command)
+    if job.guests.pool:
+        return logged.pool == job.guests.pool
+    if job.guests.vm_ids is not None:
+        return logged.vm_ids is not None and logged.vm_ids <= job.guests.vm_ids
+    return logged.has_all
 
 
 def command_includes_machine(log: BackupLog, machine: Machine) -> bool:
     """Whether the command line in a log selects a machine."""
-    return job_includes_machine(_parse_command(log.command), machine)
+    return parse_selection(log.command).includes(machine)
 
 
 def command_names_machine(log: BackupLog, machine: Machine) -> bool:
     """Whether a log's command lists a machine, or selects it on the node that it is on now."""
-    selection = _parse_command(log.command)
+    selection = parse_selection(log.command)
     is_on_node = machine.node == log.task.node
-    return job_includes_machine(selection, machine) and (is_on_node or bool(selection["vmid"]))
-
-
-def parse_selection(log: BackupLog) -> tuple[object, ...]:
-    """Return a key that is equal for the logs whose commands select the same machines."""
-    logged = _parse_command(log.command)
-    ids = map(_parse_vm_ids, (logged["vmid"], logged["exclude"]))
-    return *ids, logged["pool"], parse_bool(logged["all"])  # "Run now" adds --all 0
+    return selection.includes(machine) and (is_on_node or bool(selection.vm_ids))
 
 
 @lru_cache(maxsize=256)  # each log is compared with each machine
-def _parse_command(command: str) -> BackupJobRow:
+def parse_selection(command: str) -> GuestSelection:
     """Parse which machines a vzdump command line selects."""
     options = dict(re.findall(r"(?<!\S)--([\w-]+) (\S+)", command))
-    return {
-        "vmid": command.partition("--")[0].removeprefix("vzdump").strip(),
-        "pool": options.get("pool", ""),
-        "all": options.get("all", ""),
-        "exclude": options.get("exclude", ""),
-    }
+    vm_ids = command.partition("--")[0].removeprefix("vzdump").strip()
+    return parse_guest_selection(options | {"vmid": vm_ids})
 
 
 def probe_backup_covered(
@@ -221,41 +176,21 @@ def probe_backup_covered(
     storage = parse_storage_name([task.status or ""])
     target = Target(TargetKind.STORAGE, storage) if storage else log and log.target
     jobs = history.reader.fetch_list(BACKUP_JOBS)
-    on_node = [job for job in jobs if job.get("node") in (None, "", task.node)]
-    jobs = [job for job in on_node if get_job_target(job) == target] or jobs
-    return any(job_includes_machine(job, machine) for job in jobs)
+    on_node = [job for job in jobs if job.runs_on(task.node)]
+    jobs = [job for job in on_node if job.target == target] or jobs
+    return any(job.includes(machine) for job in jobs)
 
 
-def fetch_enabled_jobs(reader: ClusterReader) -> list[BackupJobRow]:
-    return [row for row in reader.fetch_list(BACKUP_JOBS) if parse_bool(row["enabled"])]
-
-
-def probe_no_enabled_job(reader: ClusterReader) -> bool:
-    """Whether the cluster is known to have no enabled backup job."""
-    return not (reader.fetch_error(BACKUP_JOBS) or fetch_enabled_jobs(reader))
-
-
-def get_job_name(row: BackupJobRow) -> str:
-    return sanitize(row.get("comment") or row.get("id"), 60)
-
-
-def get_job_target(row: BackupJobRow) -> Target:
-    if dumpdir := row.get("dumpdir"):
-        return parse_directory(dumpdir)
-    return Target(TargetKind.STORAGE, row["storage"]) if row.get("storage") else DEFAULT_TARGET
-
-
-def build_schedule_endpoints(row: BackupJobRow) -> list[Endpoint[list[int]]]:
+def build_schedule_endpoints(job: JobConfig) -> list[Endpoint[list[int]]]:
     """Return the endpoints that list a backup job's past run times, or [] for a disabled job."""
-    next_run = parse_int(row.get("next-run"))
-    if not next_run or not parse_bool(row["enabled"]):
+    if not (job.next_run and job.enabled):
         return []
-    starts = (next_run - days * DAY - HOUR for days in SCHEDULE_LOOKBACK_DAYS)
-    return [_build_schedule_endpoint(row, start) for start in starts]
+    starts = (job.next_run - days * DAY - HOUR for days in SCHEDULE_LOOKBACK_DAYS)
+    return [_build_schedule_endpoint(job, start) for start in starts]
 
 
-def _build_schedule_endpoint(row: BackupJobRow, start: int) -> Endpoint[list[int]]:
-    path = SCHEDULE_PATH.format(escape(str(row.get("schedule")), safe=""), start)
+def _build_schedule_endpoint(job: JobConfig, start: int) -> Endpoint[list[int]]:
+    path = SCHEDULE_PATH.format(escape(job.schedule, safe=""), start)
     return Endpoint(path, SCHEDULE_GAP_LABEL, DETAIL_TIMEOUT, Ttl.IMMUTABLE, parse=_parse_run_times)
 
 
@@ -263,24 +198,24 @@ def _parse_run_times(data: object) -> list[int]:
     return [parse_int(row.get("timestamp")) or 0 for row in parse_rows(data)]
 
 
-def _fetch_due_times(reader: ClusterReader, row: BackupJobRow, next_run: int) -> list[int]:
+def _fetch_due_times(reader: ClusterReader, job: JobConfig) -> list[int]:
     """Return a job's listed past due times, oldest first, or [] if the last one is unknown."""
-    lists = list(filter(None, map(reader.fetch_list, build_schedule_endpoints(row))))
+    next_run = job.next_run
+    lists = list(filter(None, map(reader.fetch_list, build_schedule_endpoints(job))))
     times = {time for runs in lists for time in runs if time < next_run}
     if not times or any(runs[0] < next_run <= runs[-1] for runs in lists):
         return sorted(times)
-    latest = _fetch_latest_due_times(reader, row, max(times), next_run)
+    latest = _fetch_latest_due_times(reader, job, max(times))
     return sorted(times.union(latest)) if latest else []
 
 
-def _fetch_latest_due_times(
-    reader: ClusterReader, row: BackupJobRow, known_due: int, next_run: int
-) -> list[int]:
+def _fetch_latest_due_times(reader: ClusterReader, job: JobConfig, known_due: int) -> list[int]:
     """Search by bisection for a list that has both the last run and the next one."""
+    next_run = job.next_run
     earliest, latest = known_due, next_run  # the bounds of the last due time
     for _ in range(MAX_SCHEDULE_SEARCH_REQUESTS):
         start = max((earliest + latest) // 2, latest - MAX_SCHEDULE_SEARCH_STEP) - HOUR
-        runs = reader.fetch_list(_build_schedule_endpoint(row, start))
+        runs = reader.fetch_list(_build_schedule_endpoint(job, start))
         if not runs:  # the failed request is a gap already
             return []
         if runs[0] >= next_run:
@@ -289,57 +224,26 @@ def _fetch_latest_due_times(
             earliest = runs[-1]
         else:
             return [time for time in runs if time < next_run]
-    reason = f"the last due time of job {quote(get_job_name(row))} is unknown"
+    reason = f"the last due time of job {quote(job.name)} is unknown"
     reader.gaps.add(SCHEDULE_GAP_LABEL, reason)
     return []
 
 
-def _fetch_job(reader: ClusterReader, row: BackupJobRow, machines: list[Machine]) -> BackupJob:
-    job_id = sanitize(row.get("id"), 60)
-    comment = sanitize(row.get("comment") or "", 60)
-    next_run = parse_int(row.get("next-run")) or 0
-    due_times = _fetch_due_times(reader, row, next_run)
+def _fetch_job(reader: ClusterReader, config: JobConfig, machines: list[Machine]) -> BackupJob:
+    due_times = _fetch_due_times(reader, config)
     last_due = max(due_times, default=0)
     previous_due = max(due_times[:-1], default=0)
     # A pause, such as a weekend, must not excuse the runs before it.
-    interval = min(next_run - last_due, last_due - previous_due)
+    interval = min(config.next_run - last_due, last_due - previous_due)
     return BackupJob(
-        id=job_id,
-        name=f"{job_id} ({quote(comment)})" if comment else job_id,
-        enabled=parse_bool(row["enabled"]),
-        target=get_job_target(row),
-        machines=[machine for machine in machines if job_includes_machine(row, machine)],
-        row=row,
+        config=config,
+        machines=list(filter(config.includes, machines)),
         due_times=frozenset(due_times),
         last_due=last_due,
         # The job may have just started, or its schedule may be new. A backup therefore counts as
         # current for one full interval.
         missed_before=min(last_due, reader.now - interval - HOUR),
     )
-
-
-def job_includes_machine(job: BackupJobRow, machine: Machine) -> bool:
-    """Return True if a backup job includes a machine.
-
-    A job that backs up a pool does not include the machines in nested pools.
-    """
-    if job.get("node") not in (None, "", machine.node):
-        return False
-    if job.get("pool"):
-        return machine.pool == str(job["pool"])
-    if job.get("vmid"):
-        return machine.vm_id in _parse_vm_ids(job["vmid"])
-    return parse_bool(job.get("all")) and machine.vm_id not in _parse_vm_ids(job.get("exclude"))
-
-
-def job_lists_machine(job: BackupJobRow, machine: Machine) -> bool:
-    """Whether a backup job selects a machine by its ID, whichever node the job is restricted to."""
-    return not job.get("pool") and machine.vm_id in _parse_vm_ids(job.get("vmid"))
-
-
-@lru_cache(maxsize=1024)  # each job is compared with each machine
-def _parse_vm_ids(text: str | int | None) -> frozenset[int]:
-    return frozenset(map(int, re.findall(r"\d+", str(text or ""))))
 
 
 def get_backup_results(

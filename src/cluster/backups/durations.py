@@ -45,7 +45,7 @@ class DurationRise(NamedTuple):
 def fetch_duration_rises(history: TaskHistory, jobs: list[BackupJob]) -> Iterator[DurationRise]:
     """Yield the last rise of each job on each node, if it is recent and has lasted until now."""
     times = history.reader.fetch_time_formatter()
-    job_by_id = {job.row["id"]: job for job in jobs if job.due_times}
+    job_by_id = {job.config.id: job for job in jobs if job.due_times}
     tasks = [
         task
         for _, index in sorted(history.indexes.items())

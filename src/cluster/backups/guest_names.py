@@ -15,8 +15,8 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
 from ...transport.values import Row, parse_int, parse_rows, parse_text
-from .backups import BACKUP_JOBS, BackupJobRow, job_includes_machine
 from .included_volumes import build_included_volumes_endpoint
+from .job_config import BACKUP_JOBS, JobConfig
 
 type Names = dict[int, str | None]  # by vm_id; None if the configuration has no name
 
@@ -55,23 +55,23 @@ def fetch_names(reader: ClusterReader, machines: list[Machine]) -> Names:
 
 
 def _list_sources(
-    jobs: list[BackupJobRow], machines: list[Machine]
-) -> list[tuple[BackupJobRow | None, set[int]]]:
+    jobs: list[JobConfig], machines: list[Machine]
+) -> list[tuple[JobConfig | None, set[int]]]:
     """Return each job with the IDs that it includes, and None with the rest, the largest first."""
-    sources: list[tuple[BackupJobRow | None, set[int]]] = []
+    sources: list[tuple[JobConfig | None, set[int]]] = []
     without_job = {machine.vm_id for machine in machines}
     for job in jobs:
-        vm_ids = {machine.vm_id for machine in machines if job_includes_machine(job, machine)}
+        vm_ids = {machine.vm_id for machine in machines if job.includes(machine)}
         sources.append((job, vm_ids))
         without_job -= vm_ids
     sources.append((None, without_job))
     return sorted(sources, key=lambda source: -len(source[1]))
 
 
-def _fetch_listed_names(reader: ClusterReader, job: BackupJobRow | None, timeout: float) -> Names:
+def _fetch_listed_names(reader: ClusterReader, job: JobConfig | None, timeout: float) -> Names:
     if job is None:
         return _parse_names(reader.peek(GUESTS_WITHOUT_JOB, timeout=timeout), "vmid")
-    endpoint = replace(build_included_volumes_endpoint(job["id"]), max_age=Ttl.GUEST_NAMES)
+    endpoint = replace(build_included_volumes_endpoint(job.id), max_age=Ttl.GUEST_NAMES)
     tree = reader.peek(endpoint, timeout=timeout)
     return _parse_names(tree.get("children"), "id") if isinstance(tree, dict) else {}
 

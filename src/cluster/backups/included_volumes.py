@@ -12,7 +12,7 @@ from ...transport.reader import ClusterReader
 from ...transport.values import Flag, parse_bool, parse_int, parse_rows
 from ..disks.disks import PASSED_THROUGH_GAP_LABEL
 from ..guests.volumes import is_bind_mount
-from .backups import fetch_enabled_jobs, job_includes_machine
+from .job_config import fetch_enabled_jobs
 
 # The ID of a volume's owner is its directory, or else part of its name. A linked clone's volume
 # follows that of its base (`parse_volname` in pve-storage's plugins).
@@ -53,9 +53,9 @@ def fetch_listed_storages(reader: ClusterReader, machines: list[Machine]) -> dic
     The disks that a job excludes are listed too. The result can be an hour old.
     """
     endpoints = {
-        job["id"]: build_included_volumes_endpoint(job["id"])
+        job.id: build_included_volumes_endpoint(job.id)
         for job in fetch_enabled_jobs(reader)
-        if any(job_includes_machine(job, machine) for machine in machines)
+        if any(job.includes(machine) for machine in machines)
     }
     return {
         parse_int(guest.get("id")) or 0: _parse_storages(guest)
@@ -71,7 +71,7 @@ def fetch_ids_with_device_paths(reader: ClusterReader) -> set[int | None]:
     The disks that a job excludes are listed too. The result can be an hour old.
     """
     jobs = fetch_enabled_jobs(reader)
-    trees = reader.fetch_many({j["id"]: build_included_volumes_endpoint(j["id"]) for j in jobs})
+    trees = reader.fetch_many({j.id: build_included_volumes_endpoint(j.id) for j in jobs})
     vm_ids = set()
     for tree in trees.values():
         if isinstance(tree, dict):
@@ -90,8 +90,8 @@ def fetch_machines_outside_jobs(reader: ClusterReader, machines: list[Machine]) 
     """
     included_ids = set()
     for job in fetch_enabled_jobs(reader):
-        vm_ids = {machine.vm_id for machine in machines if job_includes_machine(job, machine)}
-        endpoint = build_included_volumes_endpoint(job["id"])
+        vm_ids = {machine.vm_id for machine in machines if job.includes(machine)}
+        endpoint = build_included_volumes_endpoint(job.id)
         guests = parse_rows(reader.fetch_dict(endpoint).get("children"))
         if guests and reader.get_cache_age(endpoint) is not None:
             vm_ids &= {parse_int(guest.get("id")) for guest in guests}

@@ -12,15 +12,8 @@ from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
 from ..tasks.vzdump_log import BackupLog, BackupResult
-from .backups import (
-    ANY_TARGET,
-    BACKUP_JOBS,
-    BackupJob,
-    DueBackups,
-    find_last_good_backup,
-    get_backup_results,
-    job_includes_machine,
-)
+from .backups import ANY_TARGET, BackupJob, DueBackups, find_last_good_backup, get_backup_results
+from .job_config import BACKUP_JOBS
 from .search import fetch_backup_logs, list_backup_tasks_since, list_known_nodes
 
 
@@ -114,7 +107,7 @@ class BackupRecord:
 
     def _probe_in_any_job(self, machine: Machine) -> bool:
         jobs = self.reader.fetch_list(BACKUP_JOBS)
-        return any(job_includes_machine(job, machine) for job in jobs)
+        return any(job.includes(machine) for job in jobs)
 
 
 def _has_unread_job(history: TaskHistory, node: str, since: float) -> bool:

@@ -19,7 +19,6 @@ Known limits:
 """
 
 import math
-import re
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
@@ -32,21 +31,10 @@ from ...text.times import DAY, HOUR, WEEK
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS
 from ..tasks.backup_targets import LOCAL_AS_DEFAULT, Target
-from .backups import (
-    BackupJob,
-    BackupJobRow,
-    build_schedule_endpoints,
-    get_job_target,
-    job_includes_machine,
-)
-from .retention import (
-    KEEP_ALL,
-    Retention,
-    fetch_retention,
-    parse_job_retention,
-    protects_backups,
-    removes_backups,
-)
+from .backups import BackupJob, build_schedule_endpoints
+from .job_config import JobConfig
+from .prune_options import KEEP_ALL, Retention, removes_backups
+from .retention import fetch_retention
 
 SECONDS_BY_OPTION = {  # in Proxmox's order
     "last": 0,
@@ -95,7 +83,7 @@ def fetch_retention_conflicts(
     reader: ClusterReader, jobs: list[BackupJob], all_machines: list[Machine]
 ) -> list[RetentionConflict]:
     """Return the conflicts of the jobs' `machines`. The advice covers `all_machines`."""
-    jobs = [job for job in jobs if job.enabled and not has_expired(job.row)]
+    jobs = [job for job in jobs if job.config.enabled and not job.config.has_expired]
     machines_by_group = _group_machines({job: job.machines for job in jobs})
     policies = _fetch_policies(reader, machines_by_group)
     conflicting = {
@@ -108,7 +96,7 @@ def fetch_retention_conflicts(
     targets = {group[0].target for group in conflicting}
     all_groups = conflicting | _group_machines(
         {
-            job: [machine for machine in all_machines if job_includes_machine(job.row, machine)]
+            job: list(filter(job.config.includes, all_machines))
             for job in jobs
             if job.target in targets
         }
@@ -120,23 +108,18 @@ def fetch_retention_conflicts(
             machines = [*conflicting[group] for group in groups]
             machines.sort(key=lambda machine: machine.vm_id)
             linked_jobs = _list_jobs(groups + linked)
-            has_gap = any(_probe_request_failed(reader, job.row) for job in linked_jobs)
+            has_gap = any(_probe_request_failed(reader, job.config) for job in linked_jobs)
             advice = {} if has_gap else _advise(linked, policies)
             uncompared = _fetch_uncompared_jobs(reader, jobs, linked_jobs)
             conflicts.append(RetentionConflict(machines, linked_jobs, advice, uncompared))
     return conflicts
 
 
-def has_expired(job: BackupJobRow) -> bool:
-    """A job in vzdump.cron has no next run either, but its schedule cannot have a year."""
-    return not job.get("next-run") and bool(re.search(r"\d{4}", str(job.get("schedule"))))
-
-
-def _probe_request_failed(reader: ClusterReader, job: BackupJobRow) -> bool:
+def _probe_request_failed(reader: ClusterReader, job: JobConfig) -> bool:
     """Whether a job's retention or interval is unknown only in this call."""
     if not fetch_retention(reader, job):
-        return bool(get_job_target(job).storage and reader.fetch_error(STORAGE_CONFIGS))
-    endpoints = [] if protects_backups(job) else build_schedule_endpoints(job)
+        return bool(job.target.storage and reader.fetch_error(STORAGE_CONFIGS))
+    endpoints = [] if job.protects_backups else build_schedule_endpoints(job)
     return bool(endpoints) and all(map(reader.fetch_error, endpoints))
 
 
@@ -150,11 +133,12 @@ def _fetch_uncompared_jobs(
 
     def probe_uncompared(job: BackupJob) -> bool:
         if job in linked_jobs:
-            return not fetch_retention(reader, job.row)
-        has_hidden_guests = job.target == target and are_pools_hidden and bool(job.row.get("pool"))
+            return not fetch_retention(reader, job.config)
+        has_hidden_pool = are_pools_hidden and bool(job.config.guests.pool)
+        has_hidden_guests = job.target == target and has_hidden_pool
         may_have_same_target = {job.target, target} == set(LOCAL_AS_DEFAULT)
         may_share_backups = has_hidden_guests or may_have_same_target
-        return may_share_backups and fetch_retention(reader, job.row) != KEEP_ALL
+        return may_share_backups and fetch_retention(reader, job.config) != KEEP_ALL
 
     return list(filter(probe_uncompared, jobs))
 
@@ -179,16 +163,16 @@ def _list_jobs(groups: Iterable[Group]) -> list[BackupJob]:
 
 
 def _fetch_policies(reader: ClusterReader, groups: Iterable[Group]) -> dict[BackupJob, Policy]:
-    return {job: _fetch_policy(reader, job.row) for job in _list_jobs(groups)}
+    return {job: _fetch_policy(reader, job.config) for job in _list_jobs(groups)}
 
 
-def _fetch_policy(reader: ClusterReader, job: BackupJobRow) -> Policy:
+def _fetch_policy(reader: ClusterReader, job: JobConfig) -> Policy:
     retention = fetch_retention(reader, job)
     listed = next(filter(None, map(reader.fetch_list, build_schedule_endpoints(job))), [])
     runs = sorted(set(filter(None, listed)))
-    asks = retention and len(runs) > 1 and not protects_backups(job)
+    asks = retention and len(runs) > 1 and not job.protects_backups
     interval = _compute_interval(runs) if asks else math.inf
-    return Policy(retention, interval, is_inherited=not parse_job_retention(job))
+    return Policy(retention, interval, is_inherited=not job.retention)
 
 
 def _compute_interval(runs: list[int]) -> int:

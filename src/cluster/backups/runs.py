@@ -21,15 +21,8 @@ from ..tasks.backup_targets import DEFAULT_TARGET
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.vzdump_log import parse_storage_name
-from .backups import (
-    BACKUP_JOBS,
-    JOB_START_TOLERANCE,
-    BackupJob,
-    BackupJobRow,
-    build_schedule_endpoints,
-    fetch_enabled_jobs,
-    get_job_target,
-)
+from .backups import JOB_START_TOLERANCE, BackupJob, build_schedule_endpoints
+from .job_config import BACKUP_JOBS, JobConfig, fetch_enabled_jobs
 
 type Slot = tuple[int, int, int]  # a weekday, an hour and a minute in local time
 type DueTimes = dict[Task, int]  # when the run that each task belongs to was due
@@ -63,9 +56,9 @@ def fetch_failed_runs(history: TaskHistory) -> dict[str, FailedRuns]:
     job_counts = Counter(chain.from_iterable(due_times_by_job.values()))
     runs_by_job = {}
     for job in jobs:
-        due_times = due_times_by_job[job["id"]]
+        due_times = due_times_by_job[job.id]
         if any(task.failed for task in due_times) and not _is_ambiguous(due_times, job_counts):
-            runs_by_job[job["id"]] = _count_runs(history, job, due_times)
+            runs_by_job[job.id] = _count_runs(history, job, due_times)
     return runs_by_job
 
 
@@ -93,7 +86,7 @@ def fetch_runs_of_other_jobs(history: TaskHistory, job: BackupJob) -> set[Task]:
     return {
         task
         for task, job_ids in _fetch_job_ids_by_task(history, 0).items()
-        if job_ids != [job.row["id"]] and job.due_times.isdisjoint(_list_possible_due_times(task))
+        if job_ids != [job.config.id] and job.due_times.isdisjoint(_list_possible_due_times(task))
     }
 
 
@@ -130,10 +123,10 @@ def _list_finished_tasks(history: TaskHistory, since: float) -> list[Task]:
 
 
 def _fetch_due_times_by_job(
-    reader: ClusterReader, enabled_jobs: list[BackupJobRow], tasks: list[Task]
+    reader: ClusterReader, enabled_jobs: list[JobConfig], tasks: list[Task]
 ) -> dict[str, DueTimes]:
     # Proxmox lists no runs of a disabled job, which may have run at the same times until recently.
-    jobs_by_schedule = {job.get("schedule"): job for job in enabled_jobs}
+    jobs_by_schedule = {job.schedule: job for job in enabled_jobs}
     candidates = _index_by_slot(tasks, reader.fetch_time_formatter())
     due_times_by_schedule = {
         schedule: _find_due_times(_fetch_slots(reader, job), candidates)
@@ -142,9 +135,9 @@ def _fetch_due_times_by_job(
     failed = (task for task in tasks if task.failed)
     storages = {task.upid: parse_storage_name([str(task.status)]) for task in failed}
     return {
-        job["id"]: _select_tasks_of_job(job, due_times_by_schedule[job.get("schedule")], storages)
+        job.id: _select_tasks_of_job(job, due_times_by_schedule[job.schedule], storages)
         for job in reader.fetch_list(BACKUP_JOBS)
-        if job.get("schedule") in due_times_by_schedule
+        if job.schedule in due_times_by_schedule
     }
 
 
@@ -159,32 +152,29 @@ def _is_ambiguous(due_times: DueTimes, job_counts: Counter[Task]) -> bool:
     )
 
 
-def _count_runs(history: TaskHistory, job: BackupJobRow, due_times: DueTimes) -> FailedRuns:
+def _count_runs(history: TaskHistory, job: JobConfig, due_times: DueTimes) -> FailedRuns:
     reader = history.reader
-    nodes = [job["node"]] if job.get("node") else reader.nodes
+    nodes = job.select_nodes(reader.nodes)
     is_complete = history.find_start_of_record(nodes) <= reader.now - WEEK
     total = len(set(due_times.values())) if is_complete else None
     failed_times = {due for task, due in due_times.items() if task.failed}
     return FailedRuns(len(failed_times), total, max(failed_times))
 
 
-def _select_tasks_of_job(
-    job: BackupJobRow, due_times: DueTimes, storages: dict[str, str]
-) -> DueTimes:
+def _select_tasks_of_job(job: JobConfig, due_times: DueTimes, storages: dict[str, str]) -> DueTimes:
     """Return the tasks that may belong to a job. `storages` are those in their errors, by UPID.
 
     A task's ID is no evidence: if a node has only one of a job's guests, the task has its ID.
     """
-    node, target = job.get("node"), get_job_target(job)
     return {
         task: due
         for task, due in due_times.items()
-        if not node or node == task.node
-        if target == DEFAULT_TARGET or storages.get(task.upid, "") in ("", target.storage)
+        if job.runs_on(task.node)
+        if job.target == DEFAULT_TARGET or storages.get(task.upid, "") in ("", job.target.storage)
     }
 
 
-def _fetch_slots(reader: ClusterReader, job: BackupJobRow) -> set[Slot]:
+def _fetch_slots(reader: ClusterReader, job: JobConfig) -> set[Slot]:
     """Return the times of the week at which a job was due in the last 7 days.
 
     Proxmox lists only 100 runs of a schedule. For a job that runs several times a day, those omit

@@ -26,13 +26,7 @@ from ..tasks.logs import fetch_vzdump_logs
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory, once_per_call
 from ..tasks.vzdump_log import BackupLog
-from .backups import (
-    ANY_TARGET,
-    BackupJob,
-    DueBackups,
-    find_last_good_backup,
-    get_backup_results,
-)
+from .backups import ANY_TARGET, BackupJob, DueBackups, find_last_good_backup, get_backup_results
 from .runs import fetch_runs_of_other_jobs
 
 # Each search, for one machine and storage, fetches growing batches that add up to 30 logs per node:

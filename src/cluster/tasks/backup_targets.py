@@ -30,6 +30,10 @@ class Target(NamedTuple):
         """The name of the target's storage, or "" if it has none or the name is unknown."""
         return self.name if self.kind is TargetKind.STORAGE else ""
 
+    @property
+    def is_directory(self) -> bool:
+        return self.kind is TargetKind.DIRECTORY
+
 
 UNKNOWN_TARGET = Target(TargetKind.UNKNOWN)
 DEFAULT_TARGET = Target(TargetKind.DEFAULT)
@@ -43,4 +47,4 @@ def parse_directory(dumpdir: str) -> Target:
 
 def resolve_target(target: Target) -> Target:
     """Return a directory under its absolute path, by which other logs name it."""
-    return parse_directory(target.name) if target.kind is TargetKind.DIRECTORY else target
+    return parse_directory(target.name) if target.is_directory else target

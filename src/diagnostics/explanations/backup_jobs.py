@@ -1,12 +1,6 @@
 """Text about backup jobs: their storage, schedule, retention, failed runs, and what blocks them."""
 
-from ...cluster.backups.backups import (
-    BackupJobRow,
-    fetch_enabled_jobs,
-    get_job_name,
-    get_job_target,
-    job_includes_machine,
-)
+from ...cluster.backups.job_config import JobConfig, fetch_enabled_jobs
 from ...cluster.backups.runs import fetch_failed_runs, may_be_stuck
 from ...cluster.storage.shared_space import shares_root_disk
 from ...cluster.storage.storages import fetch_node_storages
@@ -35,7 +29,7 @@ def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]
     shown = jobs[:MAX_JOBS_IN_OVERVIEW]
     for job, retention in explain_retentions(reader, shown, machines, reads_storage=False):
         line = _format_job(job, retention) + _explain_root_disks(reader, job, machines)
-        lines.append(line + failed_runs.get(job["id"], ""))
+        lines.append(line + failed_runs.get(job.id, ""))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:
         count = pluralize(len(omitted), "more backup job")
         lines.append(f"Not listed: {count}. list_machines with a name shows a machine's jobs.")
@@ -50,13 +44,13 @@ def explain_jobs_of_machines(history: TaskHistory, listed: list[Machine]) -> lis
     jobs = [
         job
         for job in fetch_enabled_jobs(reader)
-        if any(job_includes_machine(job, machine) for machine in machines)
+        if any(job.includes(machine) for machine in machines)
     ]
     lines = []
     for job, retention in explain_retentions(reader, jobs, machines):
         line = _format_job(job, retention, _format_scope(job, listed))
         line += _explain_root_disks(reader, job, machines)
-        if errors := failed_runs.get(job["id"]):
+        if errors := failed_runs.get(job.id):
             line += f"{errors} This count is for the whole job, not per machine."
         lines.append(line)
     return lines
@@ -72,26 +66,26 @@ def explain_blocking_backup(history: TaskHistory, task: Task) -> str:
     return text
 
 
-def format_schedule(job: BackupJobRow) -> str:
+def format_schedule(job: JobConfig) -> str:
     """Example: schedule "21:00". Return "" if the job has none."""
-    schedule = job.get("schedule")
-    return f"schedule {quote(sanitize(schedule, MAX_OPTION_CHARS))}" if schedule else ""
+    return job.schedule and f"schedule {quote(sanitize(job.schedule, MAX_OPTION_CHARS))}"
 
 
-def _explain_root_disks(reader: ClusterReader, job: BackupJobRow, machines: list[Machine]) -> str:
+def _explain_root_disks(reader: ClusterReader, job: JobConfig, machines: list[Machine]) -> str:
     """Return the sentence to append to a job's line if it writes to its nodes' root disks."""
-    if not job.get("storage"):
+    name = job.target.storage
+    if not name:
         return ""
-    job_nodes = {machine.node for machine in machines if job_includes_machine(job, machine)}
+    job_nodes = {machine.node for machine in machines if job.includes(machine)}
     storages = fetch_node_storages(reader, [])
     nodes = sorted(
         node
         for storage in storages
-        if storage.storage == job["storage"] and (node := storage.nodes[0]) in job_nodes
+        if storage.storage == name and (node := storage.nodes[0]) in job_nodes
         if node in reader.nodes and shares_root_disk(storage, reader.nodes[node], storages)
     )
     # A hook script can mount a disk at another storage's path for each backup.
-    verb = "is" if job["storage"] == DEFAULT_STORAGE else "now appears to be"
+    verb = "is" if name == DEFAULT_STORAGE else "now appears to be"
     return f" This storage {verb} on the root disk of {join_truncated(nodes)}." if nodes else ""
 
 
@@ -111,10 +105,10 @@ def _explain_failed_runs(history: TaskHistory) -> dict[str, str]:
     return sentences
 
 
-def _format_scope(job: BackupJobRow, machines: list[Machine]) -> str:
+def _format_scope(job: JobConfig, machines: list[Machine]) -> str:
     """Name the machines that a job covers, or the exceptions. Return "" if it covers all."""
-    covered = [machine for machine in machines if job_includes_machine(job, machine)]
-    others = [machine for machine in machines if not job_includes_machine(job, machine)]
+    covered = [machine for machine in machines if job.includes(machine)]
+    others = [machine for machine in machines if not job.includes(machine)]
     if not others:
         return ""
     join = _join_ids if len(machines) > MAX_NAMES else join_machine_names
@@ -125,7 +119,7 @@ def _join_ids(machines: list[Machine]) -> str:
     return ", ".join(str(machine.vm_id) for machine in machines)
 
 
-def _format_job(job: BackupJobRow, retention: str, scope: str = "") -> str:
+def _format_job(job: JobConfig, retention: str, scope: str = "") -> str:
     """Example: Backup job "nightly": storage "pbs", schedule "21:00", keeps daily 7."""
-    options = join_present(format_target(get_job_target(job)), format_schedule(job), retention)
-    return f"Backup job {quote(get_job_name(job))}{scope}: {options}."
+    options = join_present(format_target(job.target), format_schedule(job), retention)
+    return f"Backup job {quote(job.name)}{scope}: {options}."

@@ -6,21 +6,9 @@ Some pruning cannot be seen (`cluster/backups/retention`), so the texts say only
 from collections.abc import Collection, Iterable, Iterator
 from functools import cached_property, lru_cache
 
-from ...cluster.backups.backups import (
-    BackupJobRow,
-    fetch_enabled_jobs,
-    get_job_name,
-    get_job_target,
-    job_includes_machine,
-)
-from ...cluster.backups.retention import (
-    Retention,
-    fetch_retention,
-    fetch_storage_config,
-    parse_job_retention,
-    protects_backups,
-)
-from ...cluster.backups.retention_conflicts import has_expired
+from ...cluster.backups.job_config import JobConfig, fetch_enabled_jobs
+from ...cluster.backups.prune_options import Retention
+from ...cluster.backups.retention import fetch_retention, fetch_storage_config
 from ...cluster.tasks.backup_targets import LOCAL_AS_DEFAULT
 from ...models import Machine
 from ...text.formatting import inflect, join_truncated
@@ -37,20 +25,19 @@ class JobScope:
     """What a job backs up to where, computed once for its comparisons with all other jobs."""
 
     def __init__(
-        self, reader: ClusterReader, row: BackupJobRow, machines: Collection[Machine]
+        self, reader: ClusterReader, job: JobConfig, machines: Collection[Machine]
     ) -> None:
-        self.row = row
-        self.name = quote(get_job_name(row))
-        self.target = get_job_target(row)
-        self.protects_backups = protects_backups(row)
-        self._vm_ids = {machine.vm_id for machine in machines if job_includes_machine(row, machine)}
+        self.job = job
+        self.name = quote(job.name)
+        self.target = job.target
+        self._vm_ids = {machine.vm_id for machine in machines if job.includes(machine)}
         self._targets = LOCAL_AS_DEFAULT if self.target in LOCAL_AS_DEFAULT else (self.target,)
         self._reader = reader
 
     @cached_property
     def retention(self) -> Retention:
         """The first use may request the storages' configuration."""
-        return fetch_retention(self._reader, self.row)
+        return fetch_retention(self._reader, self.job)
 
     def may_share_backups(self, other: JobScope) -> bool:
         is_same_target = other.target in self._targets
@@ -62,29 +49,29 @@ def explain_retentions_of_machine(reader: ClusterReader, machine: Machine) -> It
 
     Example: job "nightly" keeps daily 7, weekly 4
     """
-    jobs = [job for job in fetch_enabled_jobs(reader) if job_includes_machine(job, machine)]
+    jobs = [job for job in fetch_enabled_jobs(reader) if job.includes(machine)]
     for job, retention in explain_retentions(reader, jobs, [machine]):
         yield f"{format_jobs([job])} {retention}"
 
 
 def explain_retentions(
     reader: ClusterReader,
-    jobs: list[BackupJobRow],
+    jobs: list[JobConfig],
     machines: Collection[Machine],
     reads_storage: bool = True,
-) -> Iterator[tuple[BackupJobRow, str]]:
+) -> Iterator[tuple[JobConfig, str]]:
     """Describe each enabled job's retention, and name the others that shorten it for `machines`.
 
     Without `reads_storage`, the storage's retention is requested only to compare jobs.
     """
-    scopes = {job["id"]: JobScope(reader, job, machines) for job in fetch_enabled_jobs(reader)}
-    unexpired = [scope for scope in scopes.values() if not has_expired(scope.row)]
+    scopes = {job.id: JobScope(reader, job, machines) for job in fetch_enabled_jobs(reader)}
+    unexpired = [scope for scope in scopes.values() if not scope.job.has_expired]
     for job in jobs:
-        scope = scopes[job["id"]]
+        scope = scopes[job.id]
         others = [other for other in unexpired if scope.may_share_backups(other)]
-        if scope.protects_backups:
+        if job.protects_backups:
             yield job, "protects its backups from pruning"
-        elif others or reads_storage or job.get("dumpdir") or parse_job_retention(job):
+        elif others or reads_storage or job.target.is_directory or job.retention:
             yield job, explain_setting(reader, job) + _explain_other_jobs(scope, others)
         else:
             yield job, UNREAD_STORAGE
@@ -98,7 +85,7 @@ def _explain_other_jobs(job: JobScope, others: list[JobScope]) -> str:
         if may_prune := _may_prune_more(other.retention, job.retention):
             pruning.append(other)
         is_known_to_prune = may_prune and other.retention
-        if "last" in job.retention and not (is_known_to_prune or other.protects_backups):
+        if "last" in job.retention and not (is_known_to_prune or other.job.protects_backups):
             counted.append(other)
     clause = ""
     if counted:
@@ -114,10 +101,10 @@ def _explain_other_jobs(job: JobScope, others: list[JobScope]) -> str:
     return clause
 
 
-def explain_setting(reader: ClusterReader, job: BackupJobRow) -> str:
+def explain_setting(reader: ClusterReader, job: JobConfig) -> str:
     """Say what a job keeps, and whether its storage sets that. Example: keeps last 2."""
-    storage = get_job_target(job).storage
-    if retention := parse_job_retention(job):
+    storage = job.target.storage
+    if retention := job.retention:
         rows = reader.fetch_list(CLUSTER_STORAGE)
         types = {row.get("storage"): row.get("plugintype") for row in rows}
         return _format_retention(retention, types.get(storage))
@@ -126,13 +113,13 @@ def explain_setting(reader: ClusterReader, job: BackupJobRow) -> str:
         setting = _format_retention(retention, fetch_storage_config(reader, storage).get("type"))
         return f"sets no retention, and the setting of storage {name} {setting}"
     # Proxmox omits the storages that the token cannot see.
-    is_known = job.get("dumpdir") or (storage and fetch_storage_config(reader, storage))
+    is_known = job.target.is_directory or (storage and fetch_storage_config(reader, storage))
     return "sets no retention" if is_known else UNREAD_STORAGE
 
 
-def format_jobs(jobs: Iterable[BackupJobRow]) -> str:
+def format_jobs(jobs: Iterable[JobConfig]) -> str:
     """Example: jobs "nightly", "weekly"."""
-    return _join_job_names([quote(get_job_name(job)) for job in jobs])
+    return _join_job_names([quote(job.name) for job in jobs])
 
 
 def _join_job_names(names: list[str]) -> str:

@@ -5,7 +5,7 @@ leave no trace. Tasks can reveal them. Tasks only ever rule a share out, because
 without a task, and nodes discard old tasks.
 """
 
-from ...cluster.backups.backups import BACKUP_JOBS, job_includes_machine
+from ...cluster.backups.job_config import BACKUP_JOBS
 from ...cluster.history.lifetimes import get_lifetime
 from ...cluster.history.pauses import Pause, fetch_possible_pauses
 from ...cluster.history.runs import Ending, fetch_backups, fetch_runs
@@ -95,7 +95,7 @@ def _probe_step_of_backup(history: TaskHistory, machine: Machine, pause: Pause) 
     if pause.backup.vm_id == machine.vm_id or pause.span.duration <= MINUTE:
         return True
     jobs = history.reader.fetch_list(BACKUP_JOBS)
-    return any(job.get("mode") == "suspend" and job_includes_machine(job, machine) for job in jobs)
+    return any(job.mode == "suspend" and job.includes(machine) for job in jobs)
 
 
 def _count_power_tasks(history: TaskHistory, machine: Machine, summary: UsageSummary) -> int:

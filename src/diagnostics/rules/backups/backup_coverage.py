@@ -6,7 +6,7 @@ and still ends with OK (`get_included_guests` in VZDump.pm).
 
 from collections.abc import Iterator, Sequence
 
-from ....cluster.backups.backups import BackupJob, job_lists_machine
+from ....cluster.backups.backups import BackupJob
 from ....cluster.history.locations import has_left_node_since
 from ....cluster.tasks.task_lists import TaskHistory
 from ....models import Machine
@@ -31,7 +31,7 @@ def check_backup_coverage(
 
 
 def _find_listing_jobs(jobs: list[BackupJob], machine: Machine) -> tuple[BackupJob, ...]:
-    return tuple(job for job in jobs if job_lists_machine(job.row, machine))
+    return tuple(job for job in jobs if job.config.lists(machine))
 
 
 def _describe_machines_without_job(machines: list[Machine]) -> str:
@@ -49,7 +49,7 @@ def _check_skipped_machines(
         pronoun = inflect(group, "it", "them")
         restrictions = " ".join(
             f"Backup job {job.name} lists {pronoun}, but is restricted to node "
-            f"{sanitize(job.row['node'])}."
+            f"{sanitize(job.config.node)}."
             for job in jobs
         )
         text = (
@@ -61,7 +61,7 @@ def _check_skipped_machines(
 
 def _choose_severity(history: TaskHistory, jobs: Sequence[BackupJob], machine: Machine) -> Severity:
     """A machine that left a node after its jobs were last due may be back before the next run."""
-    for node, node_jobs in group_by(jobs, lambda job: job.row["node"]).items():
+    for node, node_jobs in group_by(jobs, lambda job: job.config.node).items():
         due_times = [job.last_due for job in node_jobs]
         if all(due_times) and has_left_node_since(history, machine, node, max(due_times)):
             return Severity.NOTICE

@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import BACKUP_JOBS, BackupJob, probe_no_enabled_job
+from ....cluster.backups.backups import BackupJob
 from ....cluster.backups.included_volumes import (
     ExcludedVolume,
     build_included_volumes_endpoint,
     is_missing_pool,
     parse_excluded_volumes,
 )
+from ....cluster.backups.job_config import BACKUP_JOBS, probe_no_enabled_job
 from ....cluster.backups.record import BackupRecord
 from ....cluster.storage.storages import fetch_disabled_storage_names
 from ....models import Machine, ProxmoxError
@@ -35,8 +36,8 @@ def check_backup_jobs(
     outcomes: list[BackupOutcome],
 ) -> Iterator[Finding]:
     relevant_jobs = [job for job in jobs if job.machines or context.is_cluster_wide]
-    enabled_jobs = [job for job in relevant_jobs if job.enabled]
-    disabled_jobs = [job for job in relevant_jobs if not job.enabled]
+    enabled_jobs = [job for job in relevant_jobs if job.config.enabled]
+    disabled_jobs = [job for job in relevant_jobs if not job.config.enabled]
     if machines and probe_no_enabled_job(context.reader):
         problem = join_present(NO_JOB, _describe_disabled(disabled_jobs), separator=": ")
         dates = context.is_cluster_wide and explain_old_backups(record, machines)
@@ -48,7 +49,7 @@ def check_backup_jobs(
         noun = inflect(disabled_jobs, "job", "jobs")
         yield Finding(Severity.NOTICE, f"Backup {noun} {_describe_disabled(disabled_jobs)}.")
     if not context.reader.fetch_error(BACKUP_JOBS):
-        all_enabled = [job for job in jobs if job.enabled]
+        all_enabled = [job for job in jobs if job.config.enabled]
         yield from check_backup_coverage(record.history, all_enabled, machines)
     yield from _check_job_contents(context, enabled_jobs)
 
@@ -79,7 +80,7 @@ def _check_job_storages(
         if storage not in fetch_disabled_storage_names(reader):
             state = "is not available" if reader.fetch_error(STORAGE_CONFIGS) else "does not exist"
             text = f"cannot run: {name} {state}. Choose another storage in Datacenter > Backup."
-        elif job.row.get("script"):
+        elif job.config.script:
             continue  # the hook can enable the storage for each run
         elif saved and saved.issuperset(machine.vm_id for machine in job.machines):
             severity = Severity.NOTICE  # a cron job may wake the server and enable it for each run
@@ -95,7 +96,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     Also report each job that refers to a deleted pool or a deleted machine.
     """
     reader = context.reader
-    endpoints = {job.name: build_included_volumes_endpoint(job.id) for job in jobs}
+    endpoints = {job.name: build_included_volumes_endpoint(job.config.id) for job in jobs}
     excluded: list[ExcludedVolume] = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):

@@ -13,13 +13,12 @@ from ....cluster.backups.backups import (
     BackupJob,
     command_includes_machine,
     command_names_machine,
-    fetch_enabled_jobs,
     find_last_good_backup,
     get_backup_results,
-    get_job_target,
     job_matches_log,
     parse_selection,
 )
+from ....cluster.backups.job_config import fetch_enabled_jobs
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import fetch_runs_of_other_jobs, find_blocking_backup, may_be_stuck
 from ....cluster.history.lifetimes import existed_at, get_lifetime
@@ -202,8 +201,8 @@ def _probe_run_of_other_job(
         if job.was_last_due_for(other.task)
     )
     return task_count <= sum(
-        (get_job_target(row), row.get("schedule")) == (log.target, job.row.get("schedule"))
-        for row in fetch_enabled_jobs(history.reader)
+        (other.target, other.schedule) == (log.target, job.config.schedule)
+        for other in fetch_enabled_jobs(history.reader)
     )
 
 
@@ -221,7 +220,7 @@ def _is_overrunning(history: TaskHistory, log: BackupLog, job: BackupJob, machin
         task.is_running
         and task.node == machine.node
         and log.is_scheduled
-        and job_matches_log(job.row, log)
+        and job_matches_log(job.config, log)
         and not _has_run_too_long(history, task, job)
     )
 
@@ -332,7 +331,7 @@ def find_failed_task_logs(
         for target in reversed(log.targets):
             keys.append((*keys[0], target))
             if log.command:
-                keys.append((*keys[0], target, parse_selection(log)))
+                keys.append((*keys[0], target, parse_selection(log.command)))
         scripts = later_scripts.get(keys[-1], set())
         if failed_script := _fetch_failed_script(record.reader, log):
             is_current = failed_script not in scripts
@@ -355,7 +354,7 @@ def _fetch_failed_script(reader: ClusterReader, log: BackupLog) -> str:
     if not log.error:
         return ""
     jobs = fetch_enabled_jobs(reader)
-    scripts = [log.script] if log.command else [job.get("script", "") for job in jobs]
+    scripts = [log.script] if log.command else [job.script for job in jobs]
     return max(
         (script for script in scripts if script in str(log.task.status)), key=len, default=""
     )

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from ....cluster.backups.archives import fetch_backup_storages
 from ....cluster.backups.backups import (
-    BACKUP_JOBS,
     DueBackups,
     fetch_backup_jobs,
     find_due_backups,
     probe_backup_covered,
 )
+from ....cluster.backups.job_config import BACKUP_JOBS
 from ....cluster.backups.record import BackupRecord, fetch_backup_record
 from ....cluster.backups.retention_conflicts import fetch_retention_conflicts
 from ....cluster.backups.runs import find_blocking_backup
@@ -252,7 +252,7 @@ def _summarize_outcomes(
             for key, (job, machine) in due.items()
             if job.target == target
         )
-        jobs = {job.id for job, _ in due.values() if job.target == target}
+        jobs = {job.config.id for job, _ in due.values() if job.target == target}
         count = f"{len(group)} of {pluralize(states.total(), 'machine')}"
         count += f" in the backup {inflect(jobs, 'job', 'jobs')}"
         verb = inflect(group, "was", "were")

@@ -16,7 +16,6 @@ from ....cluster.tasks.task_lists import TaskHistory
 from ....text.formatting import group_by, inflect, join_present, join_truncated
 from ....text.names import format_names_or_count
 from ....text.times import DAY
-from ....transport.values import parse_bool
 from ...explanations.backup_jobs import (
     INTERRUPTING_MODES,
     explain_blocking_backup,
@@ -87,7 +86,7 @@ def _advise_on_catching_up(context: RuleContext, job: BackupJob) -> str:
     Without quorum, no job begins, and "Run now" fails for each guest. Once quorum returns, a node
     that has stayed up runs the job by itself, even without "Repeat missed" (`run_jobs` in Jobs.pm).
     """
-    mode = job.row.get("mode")
+    mode = job.config.mode
     mode_warning = ""
     if mode in INTERRUPTING_MODES:
         mode_warning = f"The job uses {mode} mode, so this interrupts its running machines."
@@ -102,7 +101,7 @@ def _advise_on_catching_up(context: RuleContext, job: BackupJob) -> str:
 
 
 def _explain_downtime(history: TaskHistory, job: BackupJob, group: list[BackupOutcome]) -> str:
-    if parse_bool(job.row.get("repeat-missed")):
+    if job.config.repeats_missed:
         return ""
     nodes = {find_node_at(history, outcome.machine, job.last_due) for outcome in group}
     offline = sorted(n for n in nodes if n and probe_offline_at(history, n, job.last_due))

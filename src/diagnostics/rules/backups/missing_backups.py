@@ -7,12 +7,7 @@ other machines then have "no known backup".
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import (
-    NO_BACKUP,
-    BackupJob,
-    DueBackups,
-    job_includes_machine,
-)
+from ....cluster.backups.backups import NO_BACKUP, BackupJob, DueBackups
 from ....cluster.backups.record import fetch_backup_record
 from ....cluster.backups.runs import find_blocking_backup
 from ....cluster.history.lifetimes import existed_at
@@ -58,9 +53,7 @@ def _probe_was_due_for(context: RuleContext, job: BackupJob, machines: list[Mach
 def _probe_no_results(context: RuleContext, job: BackupJob) -> bool:
     """Whether no machine of a job has a result on its storage, even one that is not listed."""
     machines = [
-        m
-        for m in context.fetch_all_machines()
-        if job_includes_machine(job.row, m) and not m.template
+        m for m in context.fetch_all_machines() if job.config.includes(m) and not m.template
     ]
     due = {(machine.vm_id, job.target): (job, machine) for machine in machines}
     record = fetch_backup_record(context.fetch_history(), machines, due)
@@ -79,7 +72,7 @@ def _may_be_run_without_results(log: BackupLog, job: BackupJob) -> bool:
 def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
     """Proxmox does not say when a job was created or edited."""
     when = context.reader.fetch_time_formatter().format_when(job.last_due)
-    nodes = {job.row["node"]} if job.row.get("node") else set(context.reader.nodes)
+    nodes = set(job.config.select_nodes(context.reader.nodes))
     unread = join_truncated(sorted(nodes - context.fetch_history().indexes.keys()))
     gap = f" Its runs on {unread} could not be checked." if unread else ""
     return (

@@ -32,7 +32,6 @@ from ....text.names import format_storage_location
 from ....text.times import HOUR, MINUTE
 from ....transport.endpoint import NO_GAP
 from ....transport.reader import ClusterReader
-from ....transport.values import parse_bool
 from ..base import Finding, Severity
 from .backup_outcomes import find_failures_without_room
 
@@ -142,7 +141,7 @@ def _fetch_unpruned(
 
 def _is_protected(guest: Guest, archive: Archive) -> bool:
     """Whether an archive's job protects its backups. Among several jobs, the log shows which."""
-    protects = [parse_bool(job.get("protected")) for job in guest.jobs]
+    protects = [job.protects_backups for job in guest.jobs]
     return any(protects) if archive.result.is_protected else all(protects)
 
 

@@ -11,14 +11,10 @@ given in full. A short list has them all, because a search for an ID also matche
 from collections import Counter
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import BACKUP_JOBS, BackupJob, get_job_name
-from ....cluster.backups.retention import (
-    KEEP_ALL,
-    Retention,
-    fetch_retention,
-    probe_limited_without_pruning,
-    protects_backups,
-)
+from ....cluster.backups.backups import BackupJob
+from ....cluster.backups.job_config import BACKUP_JOBS
+from ....cluster.backups.prune_options import KEEP_ALL, Retention
+from ....cluster.backups.retention import fetch_retention, probe_limited_without_pruning
 from ....cluster.backups.retention_conflicts import RetentionConflict
 from ....text.formatting import group_by, inflect, join_present, join_with_and, pluralize
 from ....text.names import format_names_or_count, format_names_or_ids
@@ -68,7 +64,7 @@ def _describe_omitted_conflicts(conflicts: list[RetentionConflict]) -> str:
 def _check_conflicts(
     reader: ClusterReader, conflicts: list[RetentionConflict]
 ) -> Iterator[Finding]:
-    name_counts = Counter(map(get_job_name, reader.fetch_list(BACKUP_JOBS)))
+    name_counts = Counter(job.name for job in reader.fetch_list(BACKUP_JOBS))
     for conflict in conflicts:
         jobs = conflict.jobs
         names = {job: _format_unique_name(job, name_counts) for job in jobs + conflict.uncompared}
@@ -86,8 +82,8 @@ def _check_conflicts(
 
 
 def _format_unique_name(job: BackupJob, name_counts: Counter[str]) -> str:
-    name = get_job_name(job.row)
-    return quote(name) if name_counts[name] == 1 else f"{quote(name)} (ID {quote(job.id)})"
+    name, job_id = job.config.name, job.config.id
+    return quote(name) if name_counts[name] == 1 else f"{quote(name)} (ID {quote(job_id)})"
 
 
 def _format_all_jobs(jobs: list[BackupJob], names: JobNames) -> str:
@@ -96,12 +92,12 @@ def _format_all_jobs(jobs: list[BackupJob], names: JobNames) -> str:
 
 def _explain_jobs(reader: ClusterReader, jobs: list[BackupJob], names: JobNames) -> Iterator[str]:
     """Describe the jobs' settings, beginning with one job for each retention."""
-    groups = group_by(jobs, lambda job: fetch_retention(reader, job.row)).values()
+    groups = group_by(jobs, lambda job: fetch_retention(reader, job.config)).values()
     ordered = list(dict.fromkeys([group[0] for group in groups] + jobs))
     for job in ordered[:MAX_DESCRIBED_JOBS]:
-        schedule = format_schedule(job.row) or "no schedule"
-        setting = explain_setting(reader, job.row)
-        if protects_backups(job.row):
+        schedule = format_schedule(job.config) or "no schedule"
+        setting = explain_setting(reader, job.config)
+        if job.config.protects_backups:
             setting = f"protects its own backups, and for the others {setting}"
         yield f"Job {names[job]}, with {schedule}, {setting}."
     if omitted := ordered[MAX_DESCRIBED_JOBS:]:
@@ -125,7 +121,7 @@ def _explain_next_steps(
 
 
 def _format_advice(conflict: RetentionConflict, names: JobNames) -> str:
-    has_protected = any(protects_backups(job.row) for job in conflict.jobs)
+    has_protected = any(job.config.protects_backups for job in conflict.jobs)
     noun = "unprotected backup" if has_protected else "backup"
     advised = [job for job in conflict.jobs if job in conflict.advice]
     jobs_by_retention = group_by(advised, conflict.advice.__getitem__)
@@ -150,13 +146,13 @@ def _format_options(retention: Retention) -> str:
 def _explain_jobs_without_pruning(
     reader: ClusterReader, jobs: list[BackupJob], names: JobNames
 ) -> Iterator[str]:
-    unprotected = [job for job in jobs if not protects_backups(job.row)]
-    if limited := [job for job in unprotected if probe_limited_without_pruning(reader, job.row)]:
+    unprotected = [job for job in jobs if not job.config.protects_backups]
+    if limited := [job for job in unprotected if probe_limited_without_pruning(reader, job.config)]:
         yield (
             f'Also tick "Keep all backups" in {_format_all_jobs(limited, names)}: with remove=0, '
             "a job fails once a machine has as many backups as its retention allows."
         )
-    if keeping := [job for job in unprotected if fetch_retention(reader, job.row) == KEEP_ALL]:
+    if keeping := [job for job in unprotected if fetch_retention(reader, job.config) == KEEP_ALL]:
         yield (
             f"Even then, the older backups of {_format_all_jobs(keeping, names)} are pruned by "
             "another job. Higher counts in all jobs that prune keep more of them."

@@ -92,9 +92,9 @@ def _fetch_counts(
         for guest, archive in choose_archives(reader, backup_storage.guests)
         if len(guest.jobs) == 1 and archive.result.had_retention and not archive.result.is_protected
     ]
-    jobs = {job["id"]: job for job, _ in candidates}
+    jobs = {job.id: job for job, _ in candidates}
     counts = {job_id: fetch_kept_count(reader, job, name) for job_id, job in jobs.items()}
-    return [(archive, counts[job["id"]]) for job, archive in candidates if counts[job["id"]]]
+    return [(archive, counts[job.id]) for job, archive in candidates if counts[job.id]]
 
 
 def _probe_has_grown(reader: ClusterReader, storage: Storage, last_run: Need) -> bool:

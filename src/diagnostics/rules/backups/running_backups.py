@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from ....cluster.backups.backups import fetch_enabled_jobs
+from ....cluster.backups.job_config import fetch_enabled_jobs
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.runs import may_be_stuck
 from ....cluster.tasks.logs import fetch_vzdump_logs
@@ -60,8 +60,8 @@ def check_running_backups(context: RuleContext, record: BackupRecord) -> Iterato
 
 def _explain_interrupting_jobs(reader: ClusterReader, node: str) -> str:
     """A stuck task's own job is due again (`run_jobs` in Jobs.pm), and any other may be waiting."""
-    jobs = (job for job in fetch_enabled_jobs(reader) if job.get("node") in (None, "", node))
-    modes = sorted({job["mode"] for job in jobs if job.get("mode") in INTERRUPTING_MODES})
+    jobs = (job for job in fetch_enabled_jobs(reader) if job.runs_on(node))
+    modes = sorted({job.mode for job in jobs if job.mode in INTERRUPTING_MODES})
     if not modes:
         return ""
     return (

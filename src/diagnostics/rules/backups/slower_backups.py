@@ -35,7 +35,7 @@ def _describe_rise(rise: DurationRise, times: TimeFormatter) -> str:
     """A task does not name its job, so the sentence claims only the job's times."""
     return (
         f"Backups take longer on {rise.node}: the successful tasks at the times of "
-        f"{format_jobs([rise.job.row])} have taken about {format_duration(rise.seconds)} since "
+        f"{format_jobs([rise.job.config])} have taken about {format_duration(rise.seconds)} since "
         f"{times.format_date(rise.start_time)}, whereas most earlier ones took up to "
         f"{format_duration(rise.usual_seconds)}."
     )

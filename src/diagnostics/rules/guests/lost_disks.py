@@ -1,6 +1,6 @@
 """What a failed restore means for a VM that it has left without its data, and for its backups."""
 
-from ....cluster.backups.backups import fetch_enabled_jobs, job_includes_machine
+from ....cluster.backups.job_config import fetch_enabled_jobs
 from ....cluster.guests.config import fetch_configs
 from ....cluster.guests.failed_restores import (
     fetch_earlier_failure,
@@ -32,7 +32,7 @@ def explain_lost_disks(history: TaskHistory, machines: list[Machine]) -> str:
         return names and text
     sentences = [f"{join_machine_names(vms)} {inflect(vms, 'has', 'have')} no disks."]
     jobs = fetch_enabled_jobs(history.reader)
-    if covered := [vm for vm in vms if any(job_includes_machine(job, vm) for job in jobs)]:
+    if covered := [vm for vm in vms if any(job.includes(vm) for job in jobs)]:
         sentences.append(
             f"{join_machine_names(covered)} {inflect(covered, 'is', 'are')} in a backup job, but "
             f"{inflect(covered, 'its', 'their')} later backups are empty, and can push the good "

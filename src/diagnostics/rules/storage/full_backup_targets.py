@@ -27,7 +27,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from ....cluster.backups.backups import BACKUP_JOBS, fetch_backup_jobs, find_due_backups
+from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
+from ....cluster.backups.job_config import BACKUP_JOBS
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.search import fetch_logs_of_last_results
 from ....cluster.guests.machines import fetch_machines
