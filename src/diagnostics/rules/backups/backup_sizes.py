@@ -21,12 +21,10 @@ def check_backup_sizes(
     for backup_storage in backup_storages:
         guests = [guest for guest in backup_storage.guests if not guest.machine.template]
         if any(guest.archives for guest in guests):
-            yield Finding(Severity.OK, _describe_sizes(record, backup_storage, guests))
+            yield Finding(Severity.OK, _explain_sizes(record, backup_storage, guests))
 
 
-def _describe_sizes(
-    record: BackupRecord, backup_storage: BackupStorage, guests: list[Guest]
-) -> str:
+def _explain_sizes(record: BackupRecord, backup_storage: BackupStorage, guests: list[Guest]) -> str:
     storage = backup_storage.storage
     archives = [guest.archives[0] for guest in guests if guest.archives]
     latest = "latest good" if probe_all_later_logs(record, archives) else "latest known good"

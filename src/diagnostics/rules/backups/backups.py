@@ -130,7 +130,7 @@ def _check_last_backups(
         f for f in failures if (f.machine.vm_id, f.last.end_time, f.last.error) not in known
     )
     for group in _group_by_cause(problems):
-        text = _describe_backup_problem(record, group) + _explain_lock_holder(context, group)
+        text = _explain_backup_problem(record, group) + _explain_lock_holder(context, group)
         failure_times = [outcome.last.end_time for outcome in group]
         yield Finding(Severity.WARNING, text, failure_times)
     yield from check_missed_runs(context, record, outcomes)
@@ -169,7 +169,7 @@ def _group_by_cause(problems: list[BackupOutcome]) -> list[list[BackupOutcome]]:
     return [list(group.values()) for group in groups.values()]
 
 
-def _describe_backup_problem(record: BackupRecord, group: list[BackupOutcome]) -> str:
+def _explain_backup_problem(record: BackupRecord, group: list[BackupOutcome]) -> str:
     times = record.reader.fetch_time_formatter()
     first = group[0]
     names = format_names_or_count(outcome.machine for outcome in group)
