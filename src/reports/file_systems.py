@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from ..cluster.guests.agent import fetch_file_systems
+from ..cluster.guests.agent import AddressResponses, fetch_file_systems, has_answered
 from ..cluster.guests.config import GuestConfig, fetch_configs, fetch_machines_with_configs
 from ..diagnostics.rules.base import Finding, Severity
 from ..diagnostics.rules.guests.machines import (
@@ -28,12 +28,15 @@ from ..diagnostics.rules.guests.machines import (
     check_file_systems,
     describe_full_file_system,
 )
-from ..models import FULL, FileSystem, Machine
+from ..models import FULL, FileSystem, Machine, ProxmoxError
 from ..text.formatting import format_bytes, format_percent, group_by, inflect, join_truncated
 from ..text.names import describe_shared_problem, format_names_or_ids
 from ..text.sanitize import quote
+from ..transport.errors import LockUnknownError, is_unanswered
+from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
+FILE_SYSTEMS_GAP_LABEL = "file systems of VMs"
 ROOT_MOUNTPOINTS = ("/", "C:\\")
 BOOT_MOUNTPOINTS = ("/boot", "/boot/efi", "/efi")  # small on purpose, and rarely last on their disk
 # File systems normally cover at least this much of a VM's disks. The rest is swap or reserved.
@@ -84,15 +87,20 @@ class VmFileSystems(NamedTuple):
         )
 
 
-def fetch_file_system_details(selection: Selection, vms: list[Machine]) -> Details:
-    """Fetch the file systems of VMs whose guest agents have just responded."""
-    responses = fetch_file_systems(selection.reader, vms)
-    configs = fetch_configs(selection.reader, vms)
-    guests = [
-        VmFileSystems(vm, listed, configs.get(vm.vm_id))
-        for vm in vms
-        if (listed := responses.get(vm.vm_id))
-    ]
+def fetch_file_system_details(
+    reader: ClusterReader, vms: list[Machine], addresses: AddressResponses
+) -> Details:
+    """Fetch the file systems of the VMs whose guest agents have just told their addresses."""
+    asked = [vm for vm in vms if has_answered(addresses[vm.vm_id])]
+    responses = fetch_file_systems(reader, asked)
+    configs = fetch_configs(reader, asked)
+    guests = []
+    for vm in vms:
+        response = responses.get(vm.vm_id, addresses[vm.vm_id])
+        if isinstance(response, list) and response:
+            guests.append(VmFileSystems(vm, response, configs.get(vm.vm_id)))
+        elif isinstance(response, ProxmoxError) and (vm.vm_id in responses or _is_late(response)):
+            reader.gaps.add(FILE_SYSTEMS_GAP_LABEL, response, vm.node)
     details = Details()
     for guest in guests:
         _record_usage(details, guest)
@@ -103,6 +111,11 @@ def fetch_file_system_details(selection: Selection, vms: list[Machine]) -> Detai
     details.notes += _describe_unknown_usage([vm for vm in vms if responses.get(vm.vm_id) == []])
     details.notes += _describe_low_coverage(without_room)  # the others' warning has the sizes
     return details
+
+
+def _is_late(error: ProxmoxError) -> bool:
+    """Whether a query has failed for a reason that says nothing about the VM."""
+    return is_unanswered(error) or isinstance(error, LockUnknownError)
 
 
 def _record_usage(details: Details, guest: VmFileSystems) -> None:

@@ -15,15 +15,18 @@ from requests.utils import get_environ_proxies
 
 from ..models import ProxmoxError
 from ..settings import Settings
+from .agent_queue import SILENT_AGENT_ERROR, VM_LOCKS, AgentQuery, AgentQueue, build_silence_entry
 from .cache import Request, ResponseCache
-from .connection import Connection, parse_node_from_path
+from .connection import AGENT_PATH, Connection, parse_node_from_path
 from .endpoint import Endpoint
 from .errors import (
     NO_SERVER_NAME_ERROR,
     CallCancelledError,
+    ConnectionLostError,
     TokenRejectedByNodeError,
     build_not_proxmox_error,
     build_old_urllib3_error,
+    build_timeout_error,
     build_too_large_error,
     error_from_exception,
     error_from_foreign_response,
@@ -71,6 +74,7 @@ class Api:
         self._scheduler = Scheduler()
         self.gate = Gate(self.submit)
         self.cache = ResponseCache()
+        self._agent_queues: dict[tuple[str, str], AgentQueue] = {}  # by URL and node
         for url, client in clients_by_url.items():
             session = client._store["session"]  # proxmoxer has no public accessor
             session.proxies = get_environ_proxies(url)
@@ -131,13 +135,46 @@ class Api:
         endpoint: Endpoint[Any],
         thread_pool: WorkerPool | None = None,
         pvestatd: Pvestatd | None = None,
+        deadline: float = math.inf,
     ) -> Request:
-        """Start a GET request in the background, unless a valid result is in the cache."""
+        """Start a GET request in the background, unless a valid result is in the cache.
+
+        A query to a guest agent is not sent after `deadline`.
+        """
+        threads = thread_pool or self._threads
+        if match := AGENT_PATH.match(endpoint.path):
+            return Request(threads.submit(self._ask_agent, endpoint, int(match[1]), deadline))
         send = partial(self._fetch, endpoint)
         prepare = partial(self.gate.apply_evidence, endpoint.path, pvestatd) if pvestatd else None
-        threads = thread_pool or self._threads
         start = partial(self._scheduler.submit, threads, endpoint, send, prepare)
         return self.cache.get_or_send_request(endpoint, self.url, start)
+
+    def _ask_agent[T](self, endpoint: Endpoint[T], vm_id: int, deadline: float) -> T:
+        """Send a query through its node's queue, unless the agent was silent a short while ago."""
+        silence = build_silence_entry(endpoint)
+
+        def raise_if_needless() -> None:
+            self.raise_if_cancelled()
+            if error := self.cache.get_response(silence):
+                raise _copy_error(error)
+
+        def fetch() -> T:
+            try:
+                return self._fetch(endpoint)
+            except ProxmoxError as error:
+                if SILENT_AGENT_ERROR in error.detail:
+                    self.cache.store(silence, self.url, _copy_error(error))
+                raise
+
+        raise_if_needless()
+        fetch_locks = partial(self._fetch, VM_LOCKS.for_node(endpoint.node))
+        schedule = partial(self._scheduler.submit, self._threads, endpoint)
+        query = AgentQuery[T](vm_id, deadline, raise_if_needless, fetch_locks, fetch, schedule)
+        queue = self._agent_queues.setdefault((self.url, endpoint.node), AgentQueue())
+        try:
+            return queue.send(query)
+        except ConnectionLostError:  # as on a keep-alive connection that Proxmox has just closed
+            return queue.send(query)
 
     def _fetch[T](self, endpoint: Endpoint[T]) -> T:
         try:
@@ -189,10 +226,6 @@ class Api:
         if isinstance(failure, TokenRejectedByNodeError):
             self.get("version")  # raises the right error if the URL rejects the token too
         raise failure
-
-
-def build_timeout_error() -> ProxmoxError:
-    return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
 
 
 def wait_for_all[T](requests: Collection[Future[T]], timeout: float) -> None:

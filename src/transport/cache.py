@@ -33,7 +33,7 @@ class Ttl:
     GUEST_NAMES = MINUTE  # on an offline node
     NODE_METRICS = MINUTE
     PACKAGES = MINUTE  # an upgrade in a shell leaves no task
-    MISSING_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
+    SILENT_AGENT = 3 * MINUTE  # finding out that a guest agent is not running takes 3 s
     THIN_POOLS = 5 * MINUTE
     TIME_ZONE = 10 * MINUTE
     SERVICES = 10 * MINUTE
@@ -117,8 +117,6 @@ class _Entry:
             return self.endpoint.cache_ttl
         if response.cancelled() or not response.done():
             return 0  # a queued request is cancelled when the call that queued it gives up
-        if marker := self.endpoint.cached_error:
-            return self.endpoint.cache_ttl if marker in str(response.exception()) else 0
         if error := response.exception():
             if isinstance(error, WithheldError) or is_dropped(error):
                 return 0
@@ -168,6 +166,12 @@ class ResponseCache:
             self._entries[endpoint.key] = entry
         request.response.add_done_callback(entry.record_duration)
         return request
+
+    def store[T](self, endpoint: Endpoint[T], url: str, value: T) -> None:
+        """Cache a value for `get_response`, unless the endpoint has a valid entry."""
+        response: Future[T] = Future()
+        response.set_result(value)
+        self.get_or_send_request(endpoint, url, lambda: response)
 
     def get_response(self, endpoint: Endpoint[Any]) -> Any:
         """Return the endpoint's last response, or None if it has expired.

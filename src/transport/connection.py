@@ -39,6 +39,7 @@ BROKEN_CONNECTION_ERRORS = (ProtocolError, ConnectionResetError, ConnectionAbort
 GATED_PATH = re.compile(
     r"nodes/[^/]+/(storage|disks/(list|lvm|lvmthin|zfs|zfs/[^/?]+|smart\?healthonly=0))([?&]|$)"
 )
+AGENT_PATH = re.compile(r"nodes/[^/]+/qemu/(\d+)/agent/")  # see agent_queue.py
 ALLOWED_REQUESTS = re.compile(
     r"GET .*|POST [^?#]*/api2/json/nodes/[\w-]+/(qemu|lxc)/\d+/status/(start|stop|shutdown|reboot)"
 )
@@ -148,8 +149,9 @@ class Connection(HTTPAdapter):
 
 
 def _may_be_repeated(request: PreparedRequest) -> bool:
-    """A gated request may not, because the first one can still be hanging on the node."""
-    return request.method == "GET" and not GATED_PATH.search(str(request.url))
+    """A gated request can still be hanging on the node, and an agent's VM can be locked by now."""
+    url = str(request.url)
+    return request.method == "GET" and not (GATED_PATH.search(url) or AGENT_PATH.search(url))
 
 
 def _has_connection_broken(error: BaseException) -> bool:

@@ -35,9 +35,9 @@ class Endpoint[T]:
         gap_label: The name to show under "Not checked" if the request fails. NO_GAP if the
             answer is complete without the response, or if the caller reports the failure.
         timeout: Seconds to wait for the response.
-        cache_ttl: Seconds for which later tool calls may reuse the parsed response.
+        cache_ttl: Seconds for which later tool calls may reuse the parsed response. Of a query to
+            a guest agent, they reuse only the error that the agent is silent.
         max_age: The maximum age of a cached response, if cache_ttl is too long for this caller.
-        cached_error: If set, only an error that contains this text is cached, and no response.
         cost: Slow requests are sent after the cheap ones.
         throttle_per_node: Send only a few such requests to a node at a time.
         retry_on_500: Send the request once more after an HTTP 500.
@@ -57,7 +57,6 @@ class Endpoint[T]:
     timeout: float = LIST_TIMEOUT
     cache_ttl: float = 0.0
     max_age: float | None = None
-    cached_error: str = ""
     cost: Cost = Cost.CHEAP
     throttle_per_node: bool = False
     retry_on_500: bool = False

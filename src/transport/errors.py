@@ -203,6 +203,18 @@ class WithheldError(ProxmoxError):
         )
 
 
+class MayBeQuiescedError(ProxmoxError):
+    """A VM's guest agent was not asked, because Proxmox may be quiescing the guest."""
+
+
+class LockUnknownError(MayBeQuiescedError):
+    """A VM's guest agent was not asked, because the VM's current lock could not be read."""
+
+
+def build_timeout_error() -> ProxmoxError:
+    return ProxmoxError("Proxmox did not respond in time", "Try again in a minute.", lost=True)
+
+
 def build_old_urllib3_error(url: str) -> ProxmoxError:
     return ProxmoxError(
         f"Cannot connect to {url}: urllib3 1.26 cannot verify the certificate of an IP address",

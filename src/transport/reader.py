@@ -11,12 +11,19 @@ from typing import Any, NamedTuple, cast
 
 from ..models import ProxmoxError
 from ..text.times import TimeFormatter
-from .api import Api, build_timeout_error, wait_for_all, wait_for_result
+from .api import Api, wait_for_all, wait_for_result
 from .cache import Request, is_answered
 from .deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
 from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
-from .errors import CallCancelledError, OutOfTimeError, is_timeout, is_unanswered, is_unforwarded
+from .errors import (
+    CallCancelledError,
+    OutOfTimeError,
+    build_timeout_error,
+    is_timeout,
+    is_unanswered,
+    is_unforwarded,
+)
 from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .pvestatd import Pvestatd
@@ -204,7 +211,8 @@ class ClusterReader:
         with self._lock:
             now = time.monotonic()
             for key, (request, _, _, timeout) in self._requests.items():
-                self._requests[key] = self._start_timeout(request, now, timeout)
+                deadline = self._choose_deadline(now, timeout)
+                self._requests[key] = PendingRequest(request, now, deadline, timeout)
 
     def has_requested(self, endpoint: Endpoint[Any], node: str = "") -> bool:
         return endpoint.for_node(node).key in self._requests
@@ -330,18 +338,18 @@ class ClusterReader:
             if endpoint.key not in self._requests:
                 now = time.monotonic()
                 thread_pool, timeout = self.throttle.choose_thread_pool_and_timeout(endpoint)
+                deadline = self._choose_deadline(now, timeout)
                 if self.is_out_of_time and not self._overrun_start:
                     self._overrun_start = max(now, self._deadline)
                 if not self._overrun_start or now < self._overrun_start + MAX_OVERRUN:
-                    request = self.api.start_get(endpoint, thread_pool, self.pvestatd)
+                    request = self.api.start_get(endpoint, thread_pool, self.pvestatd, deadline)
                 else:
                     request = self.api.cache.get_or_send_request(endpoint, self.api.url, _give_up)
-                self._requests[endpoint.key] = self._start_timeout(request, now, timeout)
+                self._requests[endpoint.key] = PendingRequest(request, now, deadline, timeout)
             return self._requests[endpoint.key]
 
-    def _start_timeout(self, request: Request, now: float, timeout: float) -> PendingRequest:
-        deadline = min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT), self.api.deadline)
-        return PendingRequest(request, now, deadline, timeout)
+    def _choose_deadline(self, now: float, timeout: float) -> float:
+        return min(now + timeout, max(self._deadline, now + GRACE_TIMEOUT), self.api.deadline)
 
     def _wait_for_response[T](self, endpoint: Endpoint[T]) -> T | ProxmoxError:
         pending = self._start_request(endpoint)

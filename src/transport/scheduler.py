@@ -55,7 +55,7 @@ class Scheduler:
         thread_pool: WorkerPool,
         endpoint: Endpoint[Any],
         send: Callable[[], T],
-        prepare: Callable[[], None] | None,
+        prepare: Callable[[], None] | None = None,
     ) -> Future[T]:
         """Call `send` in a worker thread, after any delay that the request's cost requires.
 

@@ -8,6 +8,7 @@ import re
 from collections import defaultdict
 from typing import Any
 
+from .connection import AGENT_PATH
 from .endpoint import Endpoint
 from .workers import WorkerPool
 
@@ -50,6 +51,8 @@ class Throttle:
         """
         path = endpoint.path
         timeout = endpoint.timeout
+        if AGENT_PATH.match(path):  # so that one call cannot fill the queue that all calls share
+            return self._thread_pools[f"{endpoint.node}/agents"], timeout
         if self.shares_rrd_queue and LOCALLY_SERVED_RRD_PATH.match(path):
             return self._thread_pools[RRD_QUEUE_NAME], max(timeout, RRD_QUEUE_TIMEOUT)
         if self.throttles_all_guest_requests and (

@@ -105,17 +105,19 @@ def add_machines(cluster, count):
 
 
 def test_each_request_queue_has_at_most_two_concurrent_requests(cluster, call):
-    """Each node has a queue for requests about its machines. RRD requests have a separate queue."""
+    """Each node has a queue for its machines, and one for its agents. RRD data has its own."""
 
     def get_queue_name(parts):
         if parts[-1] == "rrddata" and "storage" not in parts:
             return "rrddata"
+        if "agent" in parts:
+            return f"{parts[1]}/agents"
         return parts[1] if len(parts) > 4 and parts[2] == "qemu" else "other"
 
     add_machines(cluster, 14)
     most = track_concurrency(cluster, get_queue_name)
     assert not call("list_machines", since="10m", details=True).is_error
-    assert {most[queue] for queue in ("pve1", "pve2", "rrddata")} <= {1, 2}
+    assert {most[queue] for queue in ("pve1", "pve2", "pve1/agents", "rrddata")} <= {1, 2}
 
 
 def test_the_summary_still_covers_machines_that_were_dropped_to_fit_the_size_limit(

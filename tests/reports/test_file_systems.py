@@ -157,7 +157,7 @@ def test_the_usage_is_unknown_if_the_agent_reports_none(look_up, reply):
 
 
 def test_a_late_reply_is_not_an_empty_one(ask):
-    answer = ask(set_vm([FULL_ROOT]), delay_response(FSINFO, 5), tool="list_machines", name="100")
+    answer = ask(set_vm([FULL_ROOT]), delay_response(FSINFO, 11), tool="list_machines", name="100")
     assert "file systems of VMs on pve1: no response in time" in answer.text
     assert UNKNOWN not in answer.text
 

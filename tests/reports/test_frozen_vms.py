@@ -232,7 +232,7 @@ def test_a_reader_with_its_own_timeout_uses_the_queue_of_the_call(monkeypatch):
     reader = build_stub_reader({}, {})
     reader.throttle.shares_rrd_queue = True
     queues = []
-    monkeypatch.setattr(reader.api, "start_get", lambda _endpoint, queue, _: queues.append(queue))
+    monkeypatch.setattr(reader.api, "start_get", lambda _endpoint, queue, *_: queues.append(queue))
     reader.prefetch(Endpoint(f"nodes/pve1/qemu/100{LAST_HOUR}"))
     reader.with_timeout(3).prefetch(Endpoint(f"nodes/pve2/qemu/300{LAST_HOUR}"))
     first, second = queues

@@ -21,7 +21,8 @@ HANGING_RESPONSE = {"status": 200, "hangs": True}
 # Each list's deadline in seconds. Every request started after it gets one more second.
 DEADLINES = {"get_overview": 10, "get_all_machines": 10, "get_all_storage": 31}
 GRACE_SECONDS = 3
-DETAIL_PATH_PATTERN = re.compile(r"/\d+/|/UPID|rrddata")  # a single machine, task or storage
+# A single machine, task or storage. A guest agent has the call's whole time.
+DETAIL_PATH_PATTERN = re.compile(r"/\d+/(?!agent/)|/UPID|rrddata")
 DETAIL_DEADLINE = 6
 
 

@@ -22,6 +22,7 @@ from src.transport.responses import Body
 from src.transport.workers import release_frames
 from tests.support import healthy
 from tests.support.cluster import build_environ
+from tests.support.request_queues import limit_request_queues
 from tests.support.routing import route_requests
 from tests.support.secret import SECRET
 
@@ -173,6 +174,7 @@ class Replay:
         for name, value in ENVIRON.items():
             patch.setenv(name, value)
         modules = (
+            "transport.agent_queue",
             "transport.cache",
             "transport.gate",
             "transport.scheduler",
@@ -183,8 +185,9 @@ class Replay:
             patch.setattr(f"src.{module}.time", self.clock)
         for module in ("api", "throttle"):
             patch.setattr(f"src.transport.{module}.WorkerPool", lambda *_, **__: self.clock)
-        for module in ("api", "failover", "gate", "scheduler"):
+        for module in ("agent_queue", "api", "failover", "gate", "scheduler"):
             patch.setattr(f"src.transport.{module}.wait", self.clock.wait)
+        limit_request_queues(patch, self.clock, "agent_queue")
         route_requests(patch, self.send)
 
     def send(self, request: Any, *, timeout: Any) -> requests.Response:
@@ -253,6 +256,12 @@ class Replay:
         source = Source.DEFAULT
         if re.fullmatch("/nodes/[^/]+/(qemu|lxc)/[^/]+/status/current", path):
             data, source = self._derive_machine_status(path), Source.DERIVED
+        if self.recorded_posts and (match := re.fullmatch("/nodes/([^/]+)/qemu", path)):
+            resources = self._look_up_get("/cluster/resources")[0].get("data") or []
+            data = [
+                row for row in resources if (row["type"], row.get("node")) == ("qemu", match[1])
+            ]
+            source = Source.DERIVED
         if disks := self._derive_disks(path):
             data = {key: value for key, value in data.items() if key not in ("scsi0", "rootfs")}
             data, source = data | disks, Source.DERIVED

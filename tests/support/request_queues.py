@@ -5,8 +5,6 @@ from typing import Any
 
 import pytest
 
-from tests.support.replay import Clock
-
 
 class VirtualQueue:
     """Replaces a WorkerPool. A job waits for a free thread, behind those submitted before it.
@@ -15,7 +13,7 @@ class VirtualQueue:
     that is simulated later. Rules are simulated in the order of the registry.
     """
 
-    def __init__(self, clock: Clock, max_threads: int) -> None:
+    def __init__(self, clock: Any, max_threads: int) -> None:
         self._clock = clock
         self._max_threads = max_threads
         self._jobs: list[tuple[float, float]] = []  # when each was submitted, and when it ends
@@ -34,9 +32,9 @@ class VirtualQueue:
         return future
 
 
-def limit_request_queues(patch: pytest.MonkeyPatch, clock: Clock) -> None:
-    """Call this after `Replay.start`."""
+def limit_request_queues(patch: pytest.MonkeyPatch, clock: Any, module: str = "throttle") -> None:
+    """Limit the thread pools of a module in src/transport. Call this after `Replay.start`."""
     patch.setattr(
-        "src.transport.throttle.WorkerPool",
+        f"src.transport.{module}.WorkerPool",
         lambda max_threads, **_: VirtualQueue(clock, max_threads),
     )

@@ -5,11 +5,12 @@ drive letter or mount point are ignored.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from ipaddress import ip_address, ip_network
 
 from ...models import FileSystem, Machine, ProxmoxError
 from ...text.sanitize import quote, sanitize
+from ...transport.agent_queue import build_silence_entry
 from ...transport.cache import Ttl
 from ...transport.endpoint import NO_GAP, Endpoint
 from ...transport.reader import ClusterReader
@@ -19,9 +20,9 @@ from .config import fetch_machines_with_configs
 from .networks import parse_ip, parse_mac
 from .quiescing import fetch_quiescing_risks
 
-ADDRESS_TIMEOUT = 3.4  # Proxmox pings a guest agent for 3 s before it says that none is running
+AGENT_TIMEOUT = 16.0  # includes the wait in the node's queue, where a silent agent takes 3 s
+CONTAINER_TIMEOUT = 3.4
 ADDRESS_SEARCH_TIMEOUT = 8.0
-NO_AGENT_ERROR = "guest agent is not running"
 REFUSED = 200  # the HTTP status with which Proxmox passes on a guest agent's refusal
 # Interfaces for containers and VMs inside a guest are not reachable from outside. Docker,
 # Kubernetes and Windows reuse their addresses everywhere, so a search would find the wrong machine.
@@ -41,20 +42,22 @@ ALWAYS_FULL_FILE_SYSTEMS = READ_ONLY_FILE_SYSTEMS + PSEUDO_FILE_SYSTEMS
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
 
 type AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
+type FileSystemResponses = dict[int, list[FileSystem] | ProxmoxError]  # by vm_id
 type MacsByAddress = dict[str, set[str]]  # of the interfaces that have an IP address
 
 
 def fetch_addresses(
     reader: ClusterReader,
     machines: Iterable[Machine],
-    timeout: float = ADDRESS_TIMEOUT,
+    timeout: float | None = None,
     throttle: bool = False,
     tasks: list[Task] | None = None,
 ) -> AddressResponses:
     """Fetch IP addresses from each VM's guest agent and from each container's node.
 
     A VM that may be quiesced is not asked, and gets an error that says so. A caller that has the
-    machines' latest `tasks` saves a request.
+    machines' latest `tasks` saves a request. `throttle` limits the concurrent requests for
+    containers; those for VMs always wait in a queue.
     """
     guests = sorted(machines, key=lambda machine: machine.type)  # containers respond at once
     skipped = fetch_quiescing_risks(reader, guests, tasks)
@@ -71,23 +74,36 @@ def fetch_addresses(
 
 
 def build_addresses_endpoint(
-    machine: Machine, timeout: float = ADDRESS_TIMEOUT, throttle: bool = False
+    machine: Machine, timeout: float | None = None, throttle: bool = False
 ) -> Endpoint[MacsByAddress]:
-    """Return the API endpoint that lists a guest's IP addresses.
-
-    That a guest agent is not running is remembered, except for a VM that has just started.
-    """
-    resource = "agent/network-get-interfaces" if machine.type == "qemu" else "interfaces"
-    path = f"{machine.path}/{resource}"
+    """Return the API endpoint that lists a guest's IP addresses."""
+    if machine.type == "qemu":
+        return _build_query(machine, "network-get-interfaces", parse_addresses, timeout)
     return Endpoint(
-        path,
-        NO_GAP,  # many guests have no agent
-        timeout=timeout,
-        cache_ttl=Ttl.MISSING_AGENT if (machine.uptime or 0) > Ttl.MISSING_AGENT else 0,
-        cached_error=NO_AGENT_ERROR,
+        f"{machine.path}/interfaces",
+        NO_GAP,
+        timeout or CONTAINER_TIMEOUT,
         throttle_per_node=throttle,
         parse=parse_addresses,
     )
+
+
+def _build_query[T](
+    vm: Machine, command: str, parse: Callable[[object], T], timeout: float | None = None
+) -> Endpoint[T]:
+    """That a guest agent is silent is remembered, except for a VM that has just started."""
+    return Endpoint(
+        f"{vm.path}/agent/{command}",
+        NO_GAP,  # many guests have no agent
+        timeout or AGENT_TIMEOUT,
+        cache_ttl=Ttl.SILENT_AGENT if (vm.uptime or 0) > Ttl.SILENT_AGENT else 0,
+        parse=parse,
+    )
+
+
+def forget_silence(reader: ClusterReader, vm: Machine) -> None:
+    """Let the next query reach a VM's guest agent, even if that was silent a short while ago."""
+    reader.invalidate(build_silence_entry(build_addresses_endpoint(vm)))
 
 
 def fetch_machines_with_address(
@@ -120,28 +136,11 @@ def has_answered(response: tuple[str, ...] | ProxmoxError) -> bool:
     return isinstance(response, tuple) or response.status == REFUSED
 
 
-def fetch_file_systems(
-    reader: ClusterReader, vms: Iterable[Machine]
-) -> dict[int, list[FileSystem]]:
-    """Return the file systems of VMs, by vm_id. Failed requests are omitted.
-
-    Pass only VMs whose guest agents have just responded. An unresponsive agent blocks one of the
-    node's three pvedaemon workers for seconds.
-    """
-    endpoints = {
-        vm.vm_id: Endpoint(
-            f"{vm.path}/agent/get-fsinfo",
-            "file systems of VMs",
-            timeout=1.0,
-            parse=parse_file_systems,
-        )
-        for vm in vms
-    }
-    return {
-        vm_id: response
-        for vm_id, response in reader.fetch_many(endpoints).items()
-        if not isinstance(response, ProxmoxError)
-    }
+def fetch_file_systems(reader: ClusterReader, vms: Iterable[Machine]) -> FileSystemResponses:
+    """Fetch the file systems of VMs that `fetch_quiescing_risks` has not named."""
+    return reader.fetch_many(
+        {vm.vm_id: _build_query(vm, "get-fsinfo", parse_file_systems) for vm in vms}
+    )
 
 
 def parse_addresses(interfaces: object) -> MacsByAddress:

@@ -1,18 +1,19 @@
-"""Which VMs Proxmox may be quiescing, so that their guest agents must not be asked.
+"""Which VMs a clone or replication may be quiescing, so that their guest agents must not be asked.
 
-To quiesce a VM, Proxmox blocks the writes to its file systems with `fs-freeze`. That command and
-`fs-thaw` use the agent's only channel, and fail if they receive the late response to another one
-(QMPClient.pm). The writes could then stay blocked. A "frozen" VM is one whose kernel has stopped.
+To quiesce a VM, Proxmox blocks the writes to its file systems with `fs-freeze`. A "frozen" VM is
+one whose kernel has stopped. `transport/agent_queue` says what a query can do meanwhile, and checks
+the lock of a backup or a snapshot. Replication and a clone take no lock.
 
-A backup or a snapshot locks the VM, but replication and a clone do not. Quiescing is still missed
-if it begins after the check, or if it is that of a clone whose task cannot be read.
+Their quiescing is missed if it was not due when the call checked, or if it is that of a clone whose
+task cannot be read.
 """
 
 from collections.abc import Collection
 from dataclasses import replace
 
 from ...models import Machine, ProxmoxError
-from ...transport.errors import is_unsupported
+from ...transport.agent_queue import NOT_REQUESTED
+from ...transport.errors import MayBeQuiescedError, is_unsupported
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
@@ -20,18 +21,12 @@ from ..tasks.task import Task
 from ..tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, NodeTaskIndex
 from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJob, is_disabled
 
-QUIESCING_LOCKS = ("backup", "snapshot")
 SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can respond late
 # The parser gives this endpoint a key of its own, for a call that has a cached status already.
 LIVE_REPLICATION_STATUS = replace(REPLICATION_STATUS, cache_ttl=0, parse=parse_rows)
-NOT_REQUESTED = "so its addresses and disk usage are not requested"
 SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT_REQUESTED} now"
 CLONE_IS_RUNNING = f"a clone can freeze the guest, {NOT_REQUESTED} while that task is running"
 SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
-
-
-class MayBeQuiescedError(ProxmoxError):
-    """A VM's guest agent was not asked, because Proxmox may be quiescing the guest."""
 
 
 def fetch_quiescing_risks(
@@ -42,7 +37,7 @@ def fetch_quiescing_risks(
     Without the machines' latest `tasks`, those of the cluster are read.
     """
     vms = [machine for machine in machines if machine.type == "qemu"]
-    reasons = _fetch_replication_risks(reader, [vm for vm in vms if vm.lock not in QUIESCING_LOCKS])
+    reasons = _fetch_replication_risks(reader, vms)
     if tasks is None:
         tasks = _fetch_tasks(reader, vms) if vms else []
     # A task that has died with its node stays listed as running.
@@ -50,10 +45,6 @@ def fetch_quiescing_risks(
     for vm in vms:
         if (vm.node, vm.vm_id) in sources:
             reasons[vm.vm_id] = CLONE_IS_RUNNING
-        elif vm.lock in QUIESCING_LOCKS:
-            reasons[vm.vm_id] = (
-                f"a {vm.lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
-            )
     return {vm_id: MayBeQuiescedError(reason) for vm_id, reason in reasons.items()}
 
 

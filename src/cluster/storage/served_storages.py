@@ -21,7 +21,7 @@ from ...text.formatting import inflect
 from ...text.names import format_names_or_ids, format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import CLUSTER_STATUS
-from ...transport.errors import is_timeout
+from ...transport.errors import MayBeQuiescedError, is_timeout
 from ...transport.gaps import NO_RESPONSE, TIMEOUT_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
@@ -30,7 +30,6 @@ from ..guests.agent import AddressResponses, fetch_machines_with_address
 from ..guests.bind_mounts import fetch_needed_storages
 from ..guests.config import fetch_config, fetch_configs
 from ..guests.networks import parse_ip
-from ..guests.quiescing import MayBeQuiescedError
 from ..guests.volumes import DeviceKind
 
 # An iSCSI portal may have a port, as in nas:3260 and [2001:db8::10]:3260.

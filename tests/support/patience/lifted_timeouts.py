@@ -22,6 +22,7 @@ REPLACEMENTS_BY_MODULE = {
     "src.client": {"CONNECT_TIMEOUT": HANG_TIMEOUT, "READ_TIMEOUT": HANG_TIMEOUT},
     "src.power.execute": {"CALL_TIMEOUT": HANG_TIMEOUT},
     "src.power.wait": {"POWER_TIMEOUT": HANG_TIMEOUT},
+    "src.transport.agent_queue": {"time": STOPPED_CLOCK},  # so that no lock is too old
     "src.transport.api": {"wait": wait_patiently},  # each wait for a response ends up here
     "src.transport.cache": {"time": STOPPED_CLOCK},  # so that no response expires between calls
     "src.transport.failover": {"HEAD_START": HANG_TIMEOUT},

@@ -279,7 +279,7 @@ def _fetch_responding_ids(reader: ClusterReader, vms: list[Machine]) -> set[int]
         for vm_id, status in statuses.items()
         if isinstance(status, dict) and has_qemu_responded(status)
     }
-    responses = fetch_addresses(reader, (vm for vm in vms if vm.vm_id not in ids), throttle=True)
+    responses = fetch_addresses(reader, (vm for vm in vms if vm.vm_id not in ids))
     return ids | {vm_id for vm_id, response in responses.items() if has_answered(response)}
 
 

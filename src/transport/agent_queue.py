@@ -1,0 +1,141 @@
+"""Send a query to a guest agent only just after the VM's lock has shown that this is safe.
+
+A backup or a snapshot locks a VM, and then blocks its writes with `fs-freeze`. That command and
+`fs-thaw` use the agent's only channel. Before qemu-server 9.2.22, they fail if they receive the
+late response to a query (QMPClient.pm), and the writes can stay blocked. On any version, a slow
+query can make the job's ping fail, so that the job skips its freeze.
+
+Proxmox checks no lock before a query. A query that waits after our check, here or on the node, can
+therefore arrive during a freeze. It occupies a pvedaemon worker for 3 s if the agent is silent, and
+for up to 8 s if the agent's command hangs.
+
+Known limits:
+
+- A backup or snapshot can begin just after the lock was read.
+- A query can still wait on the node if other requests occupy its workers, such as those of another
+  process, or those that hang on a storage.
+"""
+
+import math
+import time
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from functools import partial
+from threading import Event, Lock
+from typing import Any, NamedTuple
+
+from ..models import ProxmoxError
+from .endpoint import Endpoint
+from .errors import LockUnknownError, MayBeQuiescedError, build_timeout_error
+from .values import parse_int, parse_rows, parse_text
+from .workers import WorkerPool
+
+MAX_RUNNING_QUERIES = 2  # leaves one of a node's three pvedaemon workers for logins
+# A worker accepts all waiting connections, and serves them in turn. After this many seconds, it has
+# accepted the previous query, so the next one cannot end up behind that.
+PAUSE_AFTER_QUERY = 0.05
+MAX_LOCK_AGE = 1.0  # seconds since the request for the locks was sent
+LOCK_REUSE_FACTOR = 4  # the locks are reused for this many times the duration of their request
+MAX_LOCK_REQUESTS = 2  # for one query; the first can have waited behind a slow request
+QUIESCING_LOCKS = ("backup", "snapshot")
+NOT_REQUESTED = "so its addresses and disk usage are not requested"
+LOCK_IS_UNKNOWN = f"a backup can freeze a guest, and its current lock is unknown, {NOT_REQUESTED}"
+SILENT_AGENT_ERROR = "guest agent is not running"  # after Proxmox has pinged the agent for 3 s
+
+type LocksById = dict[int | None, str | None]
+
+
+class AgentQuery[T](NamedTuple):
+    """A query that waits for its turn.
+
+    Attributes:
+        deadline: The value of time.monotonic() at which the caller stops waiting.
+        raise_if_needless: Raises ProxmoxError if the query should no longer be sent.
+        fetch_locks: Requests the locks of the node's VMs.
+        fetch: Sends the query.
+        schedule: Calls a function in the background, as a request to the node.
+    """
+
+    vm_id: int
+    deadline: float
+    raise_if_needless: Callable[[], None]
+    fetch_locks: Callable[[], LocksById]
+    fetch: Callable[[], T]
+    schedule: Callable[[Callable[[], T]], Future[T]]
+
+    def raise_if_unwanted(self) -> None:
+        self.raise_if_needless()
+        if time.monotonic() > self.deadline:
+            raise build_timeout_error()
+
+
+class AgentQueue:
+    """The queries to the guest agents of one node, from all calls that use one URL."""
+
+    def __init__(self) -> None:
+        self._places = WorkerPool(MAX_RUNNING_QUERIES, idle_timeout=0)
+        self._turn = Lock()  # guards the attributes below
+        self._previous: list[Future[Any]] = []  # the last query, if there was one
+        self._pause_end = -math.inf
+        self._locks: LocksById = {}
+        self._locks_expiry = -math.inf
+
+    def send[T](self, query: AgentQuery[T]) -> T:
+        """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe."""
+        return self._places.submit(self._send_in_turn, query).result()
+
+    def _send_in_turn[T](self, query: AgentQuery[T]) -> T:
+        """Keep a place until Proxmox responds. A caller's timeout frees no worker on the node."""
+        is_checked = Event()
+        with self._turn:
+            wait(self._previous, max(self._pause_end - time.monotonic(), 0))
+            response = query.schedule(partial(self._check_and_fetch, query, is_checked))
+            is_checked.wait()
+            self._previous = [response]
+        return response.result()
+
+    def _check_and_fetch[T](self, query: AgentQuery[T], is_checked: Event) -> T:
+        """Read the lock after all other waits, including the scheduler's."""
+        try:
+            locks = self._fetch_current_locks(query)
+        finally:
+            self._pause_end = time.monotonic() + PAUSE_AFTER_QUERY
+            is_checked.set()
+        query.raise_if_unwanted()
+        if query.vm_id not in locks:
+            raise LockUnknownError(LOCK_IS_UNKNOWN)
+        if (lock := locks[query.vm_id]) in QUIESCING_LOCKS:
+            reason = f"a {lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
+            raise MayBeQuiescedError(reason)
+        return query.fetch()
+
+    def _fetch_current_locks(self, query: AgentQuery[Any]) -> LocksById:
+        if time.monotonic() < self._locks_expiry:
+            return self._locks
+        for _ in range(MAX_LOCK_REQUESTS):
+            query.raise_if_unwanted()
+            sent = time.monotonic()
+            try:
+                locks = query.fetch_locks()
+            except ProxmoxError as error:
+                raise LockUnknownError(LOCK_IS_UNKNOWN) from error
+            duration = time.monotonic() - sent
+            if duration <= MAX_LOCK_AGE:
+                self._locks = locks
+                self._locks_expiry = sent + min((1 + LOCK_REUSE_FACTOR) * duration, MAX_LOCK_AGE)
+                return locks
+        raise LockUnknownError(LOCK_IS_UNKNOWN)
+
+
+def parse_locks(vms: object) -> LocksById:
+    return {parse_int(row.get("vmid")): parse_text(row.get("lock")) for row in parse_rows(vms)}
+
+
+# Unlike a VM's own status, this list does not wait for QEMU after it has read a lock. It fails if a
+# VM migrates away meanwhile.
+VM_LOCKS = Endpoint("nodes/{node}/qemu", retry_on_500=True, parse=parse_locks)
+
+
+def build_silence_entry(query: Endpoint[Any]) -> Endpoint[ProxmoxError]:
+    """Return the cache entry for the error of a silent agent. All commands of a VM share it."""
+    return Endpoint(query.path.rpartition("/")[0], cache_ttl=query.cache_ttl)
