@@ -40,6 +40,7 @@ class Gap(NamedTuple):
     node: str = ""  # empty if the gap is not specific to a node
     advice: str = ""
     timed_out: bool = False
+    is_permanent: bool = False
 
 
 class GapLog:
@@ -73,12 +74,16 @@ class GapLog:
             gap = Gap(subject, _describe_error(reason), node, advice)
         self._gaps.add(gap)
 
+    def add_permanent(self, subject: str, reason: str, node: str) -> None:
+        """Record an item that every call will lack, so that it is listed after the others."""
+        self._gaps.add(Gap(subject, reason, node, is_permanent=True))
+
     def mark_outdated(self, subject: str, node: str, age: float) -> None:
         """Record that the answer has a response, `age` seconds old, in place of the missing one."""
         self._stand_in_ages[subject, node] = max(age, self._stand_in_ages.get((subject, node), 0))
 
     def __iter__(self) -> Iterator[Gap]:
-        gaps = sorted(self._gaps)
+        gaps = sorted(self._gaps, key=lambda gap: (gap.is_permanent, gap))
         silent_nodes = {gap.node for gap in gaps if gap.timed_out}
         for gap in gaps:
             is_stuck = gap.reason == STILL_BEING_READ and gap.node in silent_nodes

@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.support.apt_runs import list_other_gaps
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import PVE3_OFFLINE, delay_response, silence_guest_agent
 from tests.support.outcomes import Outcome
@@ -179,7 +180,7 @@ def test_a_stopped_guest_is_no_match_unless_the_storage_is_inactive(list_machine
 def test_only_running_machines_that_need_the_storage_are_users(list_machines, override):
     answer = list_machines(override, set_vm_disks("qemu/100", "media"), node="pve1")
     assert "can hang: VM 300 (db) on pve2." in answer.text
-    assert not list_section(answer, "Not checked")
+    assert not list_other_gaps(answer)
 
 
 @pytest.mark.parametrize(
@@ -284,8 +285,8 @@ def test_a_late_address_is_not_checked(list_machines, late, arguments):
 
 def test_other_agents_matter_only_while_the_server_is_unknown(list_machines):
     late = delay_response(AGENT.replace("100", "112"), 20)
-    assert not list_section(list_machines(late, node="pve1"), "Not checked")
-    assert not list_section(list_machines(silence_guest_agent(112), node="pve1"), "Not checked")
+    assert not list_other_gaps(list_machines(late, node="pve1"))
+    assert not list_other_gaps(list_machines(silence_guest_agent(112), node="pve1"))
 
 
 @pytest.mark.parametrize(
@@ -304,7 +305,7 @@ def test_advice_that_lacks_a_part_says_so(list_machines, monkeypatch, function):
     monkeypatch.setattr(f"src.reports.reboot.advice.{function}", Mock(side_effect=KeyError))
     answer = list_machines(expect=Outcome.CRASH, node="pve1")
     assert list_section(answer, "If pve1")
-    (line,) = list_section(answer, "Not checked")
+    (line,) = list_other_gaps(answer)
     assert line.startswith("part of the advice on the reboot: unexpected response")
 
 
@@ -320,7 +321,7 @@ def test_the_advice_says_if_storages_are_hidden(list_machines):
 def test_a_vm_that_may_be_frozen_is_not_asked(list_machines, list_requests):
     locked = set_machine("qemu/100", lock="backup")
     assert AGENT not in list_requests(locked, node="pve1")
-    (line,) = list_section(list_machines(locked, node="pve1"), "Not checked")
+    (line,) = list_other_gaps(list_machines(locked, node="pve1"))
     assert line == (
         'whether storage "media" is served by VM 100 (web): addresses are not requested while a '
         "backup, snapshot or replication may freeze a VM"
@@ -358,7 +359,7 @@ def test_a_real_host_gets_one_line_on_the_start_of_each_server(monkeypatch):
 
 def test_the_stopped_agent_of_a_real_server_is_a_gap_and_changes_no_prediction(monkeypatch):
     answer = replay_state(monkeypatch, "served-storages/server-agent-stopped", 0)
-    (gap,) = list_section(answer, "Not checked")
+    (gap,) = list_other_gaps(answer)
     assert gap.startswith('whether storages "nas", "vmstore" are served by machines 100, ')
     assert gap.endswith("120: guest IP addresses are unknown")
     assert "111, 120: Start at boot is on." in answer.text
@@ -573,7 +574,7 @@ def test_a_stopped_guest_may_serve_only_other_nodes(list_machines):
 
 def test_guests_with_different_reasons_share_one_gap(list_machines):
     answer = list_machines(delay_response(AGENT, 20), silence_guest_agent(112), node="pve1")
-    gap, advice = list_section(answer, "Not checked")
+    gap, advice = list_other_gaps(answer)
     assert gap.endswith("VM 100 (web), VM 112 (agentok): guest IP addresses are unknown")
     assert advice.startswith("Try again")
 

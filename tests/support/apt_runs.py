@@ -1,9 +1,11 @@
 """Overrides for nodes that serve APT's history. The rows are modelled on Proxmox's API schema."""
 
 from tests.support.overrides import NODES, ensure_response, set_response
+from tests.support.periods import list_section
 from tests.support.scenarios import NOW
 
 OLDER, NEWER = "9.2.30", "9.2.31"
+TOO_OLD = "APT's history needs pve-manager 9.2.31 or later"
 HISTORY_PATH = "/nodes/{}/apt/history"
 DPKG_ERROR = "Sub-process /usr/bin/dpkg returned an error code (1)"
 PASSWORD = "proxy-password"
@@ -58,3 +60,8 @@ def add_run(age, *packages, node="pve1", **options):
         rows.sort(key=lambda row: -row["start-time"])
 
     return override
+
+
+def list_other_gaps(answer):
+    """Return "Not checked" without its line on APT's history, which the recorded nodes lack."""
+    return [line for line in list_section(answer, "Not checked") if not line.endswith(TOO_OLD)]

@@ -7,8 +7,6 @@ Known limits:
 
 - Proxmox omits damaged entries and unreadable older logs without an error.
 - APT logs local times, so they shift with a change of the node's time zone.
-- An older node is a gap only if the call knows of a newer one. A list of machines may have read
-  only the versions of its own nodes, and of the node that we connect to.
 """
 
 import math
@@ -24,12 +22,12 @@ from ...text.period import Span
 from ...text.sanitize import sanitize
 from ...text.times import DAY
 from ...transport.endpoint import DETAIL_TIMEOUT, NO_GAP, Endpoint
-from ...transport.endpoints import NODE_STATUS, VERSION
+from ...transport.endpoints import NODE_STATUS
 from ...transport.errors import is_timeout
 from ...transport.gaps import NO_RESPONSE
 from ...transport.node_versions import NodeVersion, parse_node_version
 from ...transport.reader import GRACE_TIMEOUT, ClusterReader
-from ...transport.values import Row, parse_bool, parse_int, parse_rows, parse_version
+from ...transport.values import Row, parse_bool, parse_int, parse_rows
 
 APT_GAP_LABEL = "package upgrades"
 FIRST_VERSION = (9, 2, 31)  # of pve-manager, on the node and on the node that we connect to
@@ -115,31 +113,30 @@ def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) ->
     """Return the runs within a span, oldest first, except successes that changed nothing."""
     reader.prefetch(STATUS, nodes=nodes)
     start = min(span.start, reader.now - RECENT_DAYS * DAY)  # all recent spans share one request
-    fetch = partial(_fetch_node_runs, reader, max(0, int(start) - MAX_RUN_DURATION))
+    fetch = partial(_fetch_node_runs, reader, nodes, max(0, int(start) - MAX_RUN_DURATION))
     workers = {node: reader.api.submit(fetch, node) for node in nodes}
     results = {node: worker.result() for node, worker in workers.items()}
     runs = []
-    reasons = {}
     for node, result in results.items():
         if isinstance(result, list):
             runs += [r for r in result if r.overlaps(span) and (r.package_count or not r.succeeded)]
+        elif isinstance(result, str):
+            reader.gaps.add_permanent(APT_GAP_LABEL, result, node)
         else:
-            reasons[node] = result
-    if reasons and _probe_any_node_has_history(reader):
-        for node, reason in reasons.items():
             # As an error, a timeout would replace the node's gap for its other late requests.
-            reader.gaps.add(APT_GAP_LABEL, NO_RESPONSE if is_timeout(reason) else reason, node)
+            reader.gaps.add(APT_GAP_LABEL, NO_RESPONSE if is_timeout(result) else result, node)
     return sorted(runs, key=lambda run: (run.start_time, run.node))
 
 
 def _fetch_node_runs(
-    reader: ClusterReader, since: int, node: str
+    reader: ClusterReader, nodes: Collection[str], since: int, node: str
 ) -> list[AptRun] | ProxmoxError | str:
-    """Return a node's runs, or the reason why they cannot be read."""
+    """Return a node's runs, the error of a request, or which version is too old for one."""
     if error := reader.fetch_error(STATUS, node):
         return error
     serving_node = reader.fetch_serving_node()
-    if serving_node and () < _fetch_version(reader, serving_node) < FIRST_VERSION:
+    is_blocked = serving_node and () < _fetch_version(reader, serving_node) < FIRST_VERSION
+    if is_blocked and any(_fetch_version(reader, other) >= FIRST_VERSION for other in nodes):
         return f"{TOO_OLD} on {serving_node}, the node that this server connects to"
     if _fetch_version(reader, node) < FIRST_VERSION:
         return TOO_OLD
@@ -152,14 +149,6 @@ def _fetch_node_runs(
 def _build_history_reader(reader: ClusterReader) -> ClusterReader:
     """With a reader of its own, a timeout casts no doubt on the node's other responses."""
     return reader.with_timeout(math.inf)  # each request has its own timeout
-
-
-def _probe_any_node_has_history(reader: ClusterReader) -> bool:
-    """Judge by the nodes whose status the call has requested, such as the one we connect to."""
-    nodes = [node for node in reader.online if reader.has_requested(STATUS, node)]
-    newest = max((_fetch_version(reader, node) for node in nodes), default=())
-    # Without Sys.Audit, the token sees no node's status.
-    return (newest or parse_version(reader.fetch_dict(VERSION).get("version"))) >= FIRST_VERSION
 
 
 def _fetch_version(reader: ClusterReader, node: str) -> NodeVersion:

@@ -11,6 +11,7 @@ from tests.support.apt_runs import (
     NEWER_CLUSTER,
     OLDER,
     PASSWORD,
+    TOO_OLD,
     add_run,
     build_change,
     build_run,
@@ -337,14 +338,19 @@ def test_no_command_line_or_comment_is_shown_or_logged(ask, caplog, call):
 
 
 @pytest.mark.parametrize("call", CALLS)
-def test_an_older_cluster_gets_no_request_and_no_gap(ask, monkeypatch, call):
+def test_an_older_cluster_gets_a_gap_and_no_request(ask, monkeypatch, call):
     urls = record_requests(monkeypatch)
-    answer = ask(set_versions(OLDER, "8.4.21", OLDER), PVE3_OFFLINE, **CALLS[call])
-    assert not list_gaps(answer)
+    answer = ask(set_versions(OLDER, "8.4.21", OLDER), **CALLS[call])
+    where = " on pve1" if call in ("node", "lookup", "reboot") else ""
+    assert list_gaps(answer) == [f"package upgrades{where}: {TOO_OLD}"]
     assert not [url for url in urls if "/apt/history" in url]
 
 
-TOO_OLD = "APT's history needs pve-manager 9.2.31 or later"
+def test_the_gap_of_an_older_node_follows_the_calls_other_gaps(ask):
+    failure = set_response("/nodes/pve1/apt/versions", None, 500, "got timeout")
+    first, second, *_ = ask(set_versions(OLDER, OLDER, OLDER), failure).data["not_seen"]
+    assert first.startswith("updates on pve1: ")
+    assert second == f"package upgrades: {TOO_OLD}"
 
 
 @pytest.mark.parametrize("call", ["recent", "overview", "all machines"])
@@ -392,10 +398,11 @@ def test_a_node_whose_version_is_unknown_is_a_gap(ask, fault):
     assert " on pve3: " in gap
 
 
-@pytest.mark.parametrize(("version", "has_gap"), [(NEWER, True), (OLDER, False)])
-def test_without_any_nodes_status_the_version_of_the_api_decides(ask, version, has_gap):
+@pytest.mark.parametrize("version", [NEWER, OLDER])
+def test_without_any_nodes_status_the_gap_blames_no_version(ask, version):
     faults = [set_response(f"/nodes/{node}/status", None, 500, "got timeout") for node in NODES]
-    assert bool(list_gaps(ask(set_versions(*[version] * 3), *faults))) is has_gap
+    (gap,) = list_gaps(ask(set_versions(*[version] * 3), *faults))
+    assert TOO_OLD not in gap
 
 
 @pytest.mark.parametrize("call", CALLS)

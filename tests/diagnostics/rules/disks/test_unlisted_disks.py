@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.apt_runs import list_other_gaps
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.disks import build_ssd_row, list_in_backup_job, set_disk_list
 from tests.support.faults import delay_response
@@ -267,7 +268,7 @@ def test_a_list_with_details_waits_for_the_disks(ask, monkeypatch, arguments, dr
     state = *LOST_DISK, pass_through(drive, scsi0="local:disk"), delay_response(DISKS, 7)
     answer = ask(*state, tool="list_machines", **arguments)
     assert len(list_warnings(answer)) == 1
-    assert not list_section(answer, "Not checked")
+    assert not list_other_gaps(answer)
     assert sum(DISKS in url for url in urls) == 1
 
 
