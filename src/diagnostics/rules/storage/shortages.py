@@ -44,6 +44,7 @@ from ..base import NodeStorages, Severity
 
 CRITICAL_ROOT_DISK_RATIO = 0.995
 FORECAST_WARNING_DAYS = 7
+OBSERVATION_RATIO = 0.85
 
 
 class Shortage(NamedTuple):
@@ -73,7 +74,7 @@ class Shortage(NamedTuple):
 def fetch_shortages(
     reader: ClusterReader, nodes: list[str], all_storages: list[Storage]
 ) -> Iterator[Shortage]:
-    """Yield the shortages on these nodes, which must be online."""
+    """Yield the shortages on these online nodes. One of Severity.INFO is no problem yet."""
     judged = _fetch_judged_storages(reader, nodes, all_storages)
     relevant = [s for s in all_storages if s in judged or list_possible_sharers(s, judged)]
     forecasts = fetch_forecasts(reader, relevant, shows_every_date=False)
@@ -83,6 +84,8 @@ def fetch_shortages(
             forecast = _choose_forecast(group, forecasts)
             root_disk = _find_root_disk(reader, group, relevant, forecast)
             yield Shortage(severity, [*group, *root_disk], forecast)
+        elif group[0].fullness >= OBSERVATION_RATIO and group[0].type != "lvm":
+            yield Shortage(Severity.INFO, group, Forecast(group[0]))
 
 
 def _fetch_judged_storages(

@@ -2,6 +2,7 @@
 
 - A storage gets a notice if its forecast is within 30 days, and a warning within 7 days or at 90%
   (except thick LVM). It is critical if it can hold guest disks and has no room left.
+- From 85%, a storage without such a finding gets an observation in the overview (except thick LVM).
 - A storage that lost more free space on each of the last two days than it has left counts as full
   within a day.
 - A root disk gets a warning at 90%. It is critical at 99.5%, or with no room left.
@@ -98,12 +99,15 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     if context.is_cluster_wide:
         _record_unknown_sizes(reader, storages)
     storages += list(_find_full_root_disks(context, storages))
-    shortages = list(fetch_shortages(reader, context.online, storages))
-    if any(has_good_news(shortage.storages[0]) for shortage in shortages):
-        too_full = _fetch_too_full_storages(context)
-        shortages = [shortage.without_good_news(too_full) for shortage in shortages]
+    all_shortages = list(fetch_shortages(reader, context.online, storages))
+    observed = [shortage for shortage in all_shortages if shortage.severity is Severity.INFO]
+    shortages = _fetch_without_false_comfort(
+        context, [s for s in all_shortages if s not in observed]
+    )
+    reported = [*shortage.storages for shortage in shortages]
     for pool in fetch_nearly_full_zfs_pools(reader, context.online):
         members = fetch_pool_members(reader, pool, storages)
+        reported += members
         in_pool = [shortage for shortage in shortages if shortage.concerns(members)]
         shortages = [shortage for shortage in shortages if shortage not in in_pool]
         finding = _build_pool_finding(context, pool, members, in_pool)
@@ -111,6 +115,22 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
     for shortage in shortages:
         if not _probe_on_failed_thin_pool(reader, shortage.storages[0]):
             yield _build_storage_finding(context, shortage, storages)
+    if context.topic is Topic.CLUSTER:
+        yield from _check_observed(context, [s for s in observed if not s.concerns(reported)])
+
+
+def _check_observed(context: RuleContext, shortages: list[Shortage]) -> Iterator[Finding]:
+    for shortage in _fetch_without_false_comfort(context, shortages):
+        if not _probe_on_failed_thin_pool(context.reader, shortage.storages[0]):
+            yield Finding(Severity.INFO, _describe_usage(shortage.storages))
+
+
+def _fetch_without_false_comfort(context: RuleContext, shortages: list[Shortage]) -> list[Shortage]:
+    """Return the shortages without the good news on a space that had no room for a backup."""
+    if not any(has_good_news(shortage.storages[0]) for shortage in shortages):
+        return shortages
+    too_full = _fetch_too_full_storages(context)
+    return [shortage.without_good_news(too_full) for shortage in shortages]
 
 
 def _fetch_too_full_storages(context: RuleContext) -> NodeStorages:

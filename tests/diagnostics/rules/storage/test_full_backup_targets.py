@@ -576,3 +576,8 @@ def test_logs_that_hang_do_not_block_the_configurations(proxmox, monkeypatch):
         released.set()
     assert "backups: no response in time" in text
     assert "Largest disks by configured size: VM 100 (name unknown) 90.0 GiB" in text
+
+
+def test_the_observation_does_not_call_a_storage_without_room_steady(monkeypatch):
+    answer = replay_host(monkeypatch, forget_backups, *NIGHTLY, *set_usage(870))
+    assert 'Storage "usb" on pve is 87% full.' in answer.data["observations"]
