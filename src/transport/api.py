@@ -38,6 +38,7 @@ from .pvestatd import Pvestatd
 from .responses import ResponseTooLargeError, UnknownSenderError
 from .route import Route
 from .scheduler import Scheduler
+from .serializer import Serializer
 from .workers import WorkerPool
 
 log = logging.getLogger("mcp-proxmox")
@@ -81,6 +82,7 @@ class Api:
             session.trust_env = False  # avoids scanning the environment for each request
             session.max_redirects = 0  # the API never redirects, and a POST must not be resent
             session.mount("https://", self._connection)
+            client._store["serializer"] = Serializer(client._store["serializer"])
 
     @property
     def now(self) -> float:

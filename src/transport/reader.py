@@ -160,8 +160,7 @@ class ClusterReader:
         Unless the endpoint is optional, a failure is also recorded as an unchecked item.
         """
         endpoint, node = endpoint.for_node(node), node or endpoint.node
-        is_offline = self._needs_offline_node(endpoint)
-        result = ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
+        result = self.fetch_unrecorded(endpoint)
         if not isinstance(result, ProxmoxError):
             return result
         if not is_unanswered(result):
@@ -181,6 +180,12 @@ class ClusterReader:
         if request.known_problem and endpoint.gap_label is not NO_GAP:
             self.gaps.mark_outdated(endpoint.gap_label, node, request.get_age(is_stand_in=True))
         return request.known_problem or result
+
+    def fetch_unrecorded[T](self, endpoint: Endpoint[T], node: str = "") -> T | ProxmoxError:
+        """Like `fetch`, but a failure is added neither to `gaps` nor to `timeouts`."""
+        endpoint = endpoint.for_node(node)
+        is_offline = self._needs_offline_node(endpoint)
+        return ProxmoxError("offline") if is_offline else self._wait_for_response(endpoint)
 
     def peek[T](
         self, endpoint: Endpoint[T], node: str = "", timeout: float = DETAIL_TIMEOUT

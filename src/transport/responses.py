@@ -30,7 +30,10 @@ class UnknownSenderError(requests.HTTPError):
 
 
 class Body(bytes):
-    """A response's body. proxmoxer formats its repr for a debug log line, even if that is off."""
+    """A response's body, whose repr omits the content, which can hold passwords.
+
+    proxmoxer formats that repr for a debug log line, even if that is off.
+    """
 
     @override
     def __repr__(self) -> str:
@@ -55,7 +58,7 @@ def redact(response: Response, secret: str) -> None:
     if len(secret) < MIN_SECRET_CHARS:
         return
     if secret.encode() in response.content:
-        response._content = response.content.replace(secret.encode(), REDACTED.encode())
+        response._content = Body(response.content.replace(secret.encode(), REDACTED.encode()))
     response.reason = (response.reason or "").replace(secret, REDACTED)
     if server := response.headers.get("Server"):
         response.headers["Server"] = server.replace(secret, REDACTED)

@@ -66,3 +66,9 @@ def let_qemu_respond(recorded: Row) -> None:
     for row in recorded["after"]:
         if row["path"].endswith("/status/current") and row["data"]["status"] == "running":
             row["data"]["running-qemu"] = "10.0.2"
+
+
+def set_network_changes(node: str, lines: str = "+\tbridge-ports nic1") -> Override:
+    """Give a node network changes that are not applied. `lines` are those of the diff."""
+    diff = f"--- /etc/network/interfaces\n+++ /etc/network/interfaces.new\n{lines}\n"
+    return lambda recorded: ensure_response(recorded, f"/nodes/{node}/network").update(changes=diff)

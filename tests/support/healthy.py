@@ -48,6 +48,10 @@ RESPONSES: dict[str, Any] = {
     "/nodes/*/disks/smart": {"health": "PASSED", "type": "ata", "attributes": []},
     "/nodes/*/disks/zfs": [],
     "/nodes/*/disks/zfs/*": {"errors": "No known data errors", "children": []},
+    "/nodes/*/network": [
+        {"iface": "eno1", "type": "eth", "exists": 1, "active": 1},
+        {"iface": "vmbr0", "type": "bridge", "active": 1, "bridge_ports": "eno1"},
+    ],
     "/nodes/*/replication": [],
     "/nodes/*/replication/*/log": [{"n": 1, "t": "no content"}],
     "/nodes/*/services": [],

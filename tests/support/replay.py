@@ -245,8 +245,8 @@ class Replay:
         # The node that we connect to serves the RRD data of all nodes and guests.
         is_local = path.endswith("/rrddata") and "/storage/" not in path
         if not is_local and (node := re.match("/nodes/[^/]+/", path)):
-            # A node's pveproxy serves its status and tasks, and its pvedaemon serves the rest.
-            similar_path = node[0] + ("status" if "/tasks" in path else "lxc")
+            # A node's pveproxy serves its status, tasks and network, and its pvedaemon the rest.
+            similar_path = node[0] + ("status" if re.search("/tasks|/network$", path) else "lxc")
             if similar_path in self.before and self._look_up_get(similar_path)[0]["status"] > 500:
                 # That daemon is not responding.
                 return self._look_up_get(similar_path)[0] | {"source": Source.DERIVED}
@@ -335,6 +335,8 @@ class Replay:
             rows = data if type(data) is list else [data]
             rows = [_advance_uptime(row, int(age), stale_nodes) for row in rows]
             body = {"data": rows if type(data) is list else rows[0]}
+        if "changes" in entry:
+            body["changes"] = entry["changes"]
         content = b"" if body is None else to_json(body)
         return ReplayedResponse(entry["status"], entry.get("reason"), content)
 

@@ -24,6 +24,7 @@ class Interface(NamedTuple):
     """A guest's network device."""
 
     name: str  # inside a container, or else the option. Examples: eth0, net0
+    bridge: str
     network: str  # the bridge and the VLAN, or "" without a bridge. Example: vmbr0 VLAN 20
     trunks: str  # the tagged VLANs. Example: 30;40
     is_link_down: bool
@@ -69,6 +70,7 @@ def _parse_interface(option: str, properties: Properties) -> Interface:
     mac_address = next((text for text in properties.values() if MAC_ADDRESS.fullmatch(text)), "")
     return Interface(
         name=sanitize(properties.get("name", option), MAX_VALUE_CHARS),
+        bridge=sanitize(properties.get("bridge", ""), MAX_VALUE_CHARS),
         network=sanitize(network, MAX_VALUE_CHARS) if "bridge" in properties else "",
         trunks=sanitize(properties.get("trunks", ""), MAX_VALUE_CHARS),
         is_link_down=parse_bool(properties.get("link_down")),

@@ -5,7 +5,7 @@ from .base import Rule, Topic
 from .ceph import ceph
 from .disks import disks, multipath, unlisted_disks, zfs_pools
 from .guests import busier_machines, failed_tasks, machines, restarts, root_disks, stops, waits
-from .nodes import expiry, ha, ha_disks, networks, nodes, quorum, updates
+from .nodes import expiry, ha, ha_disks, host_networks, networks, nodes, quorum, updates
 from .storage import hanging_storages, inactive_storages, storages, thin_pools, unmounted_disks
 
 # Findings of the same severity appear in this order.
@@ -33,6 +33,7 @@ ALL_RULES = (
     *failed_tasks.RULES,
     *backups.RULES,
     *replication.RULES,
+    *host_networks.RULES,
     *networks.RULES,
     *expiry.RULES,
     *updates.RULES,

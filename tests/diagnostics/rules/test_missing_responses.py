@@ -16,7 +16,7 @@ from src.settings import Settings
 from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
 from tests.support.backup_nights import add_failed_backup, build_backup_recording
-from tests.support.faults import delay_response, silence_guest_agent
+from tests.support.faults import delay_response, set_network_changes, silence_guest_agent
 from tests.support.overrides import set_machine, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import ENVIRON, Replay, normalize_path
 from tests.support.scenarios import NOW
@@ -359,6 +359,12 @@ HA_ON_TWO_VOTES = (
     set_response("/cluster/config/nodes", [{"node": "pve1"}, {"node": "pve2"}]),
     VM_100_MANAGED_BY_HA,
 )
+PENDING_NETWORK = set_network_changes("pve2")
+BRIDGE_WITHOUT_CARD = (
+    *INSTALLED_VERSIONS,
+    set_row("/nodes/pve1/network", "iface", "eno1", exists=0, active=0),
+    set_response("/nodes/pve1/qemu/100/config?current=1", {"net0": "bridge=vmbr0"}),
+)
 SILENT_PVESTATD = set_row("/nodes", "node", "pve2", status="unknown")
 SLOW_STORAGE_LIST = delay_response("/nodes/pve1/storage", 20)
 SCENARIOS = {
@@ -383,6 +389,10 @@ SCENARIOS = {
             *UNLISTED_DISK,
             subject="disk health|backup jobs|configurations",
         )
+    ],
+    "network": [
+        build_problem("NOTICE", ["pve2"], ["not applied"], PENDING_NETWORK),
+        build_problem("WARNING", [100], ["eno1"], *BRIDGE_WITHOUT_CARD, subject="bridge|guests"),
     ],
     "two votes": [build_problem("NOTICE", [], ["only two votes"], *HA_ON_TWO_VOTES)],
 }

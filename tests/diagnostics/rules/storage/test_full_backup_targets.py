@@ -17,7 +17,7 @@ from tests.support.replay import Replay
 from tests.support.scenarios import NOW as CLUSTER_NOW
 from tests.support.scenarios import healthy_scenario
 from tests.support.shared_pools import replay_pools
-from tests.support.storage_series import GIB, NOW, STATE, find_storage, set_history
+from tests.support.storage_series import GIB, NOW, STATE, find_storage, replay_host, set_history
 from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task, add_task, forget_backups
 from tests.support.transcripts import run_scenario
 
