@@ -48,6 +48,7 @@ class GuestStatus(ResourceRow, total=False):
 
     cpus: Number
     qmpstatus: str
+    agent: Flag  # the option QEMU Guest Agent; only in status/current
     ha: dict[str, Flag]
     balloon: Number  # the bytes that ballooning has left a VM
     freemem: Number  # only if the guest reports it; `mem` is then the guest's total minus this

@@ -11,8 +11,9 @@ Known limits:
   it. One of them must have it configured, or as the only IPv4 address of its only network device.
   A guest's interface is matched to a device by its MAC address, which a bridge or a bond inside
   the guest may lack. An address on a tunnel or a VLAN interface inside a guest is not compared.
-- A running machine is compared only with the listed ones. In a list of more than three, only IP
-  addresses count, and only if guests on one node also report them.
+- A running machine is compared with the listed ones, and on a cluster of up to 30 guests with the
+  others on its node whose configurations arrive within 3 s. Only a list of up to three compares
+  configured addresses across nodes, and the cloud-init addresses that no VM reports.
 - The stopped machines are also compared with up to 30 other running guests, beginning with those of
   a similar name and size.
 - If that leaves guests out, or their configurations cannot be read, the answer has a gap only for
@@ -27,35 +28,27 @@ from typing import NamedTuple
 from ..cluster.guests.agent import build_addresses_endpoint
 from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ..cluster.guests.config_search import (
+    MAX_CONFIG_LOOKUPS,
     GuestConfigs,
     fetch_first_optional_configs,
     record_unchecked_guests,
 )
 from ..cluster.guests.machines import fetch_machines
 from ..cluster.guests.networks import parse_mac
-from ..cluster.nodes.reboot_impact import is_locked_at_boot
 from ..diagnostics.rules.base import Finding, Severity
 from ..models import Machine
-from ..text.formatting import group_by, inflect, join_truncated
-from ..text.names import join_machine_labels, join_machine_names
+from ..text.formatting import group_by, inflect
+from ..text.names import join_machine_names
 from ..transport.reader import ClusterReader
 from .selection import Details, Selection
-
-
-class StartConflict(NamedTuple):
-    """A stopped machine, and the running guests that are configured with some of its addresses."""
-
-    machine: Machine
-    holders: list[Machine]
-    addresses: str
-    starts_at_boot: bool
-
-    def describe_holders(self) -> str:
-        verb = inflect(self.holders, "is", "are")
-        return (
-            f"{join_machine_labels(self.holders)} {verb} running, and {verb} also configured with "
-            f"{self.addresses}"
-        )
+from .shared_addresses import (
+    StartConflict,
+    check_running_guests,
+    describe_shared_addresses,
+    find_start_conflicts,
+    list_addresses,
+    may_start_at_boot,
+)
 
 
 class ReportedAddress(NamedTuple):
@@ -69,9 +62,9 @@ class ReportedAddress(NamedTuple):
 
 
 def fetch_address_conflicts(selection: Selection) -> Details:
-    """Compare the running machines of a list with details. A short list also warns of starts.
+    """Compare the running machines of a list with details, and warn of starts.
 
-    The machines must have their addresses.
+    A long list warns only of the starts at boot. The machines must have their addresses.
     """
     reader = selection.reader
     running = fetch_machines_with_configs(
@@ -79,36 +72,47 @@ def fetch_address_conflicts(selection: Selection) -> Details:
     )
     findings = list(_check_running_machines(running)) if selection.has_few_machines else []
     findings += _check_reported_addresses(selection, running)
-    if selection.has_many_machines:
-        return Details(findings=findings)
+    reported_pairs = {*_list_pairs(finding) for finding in findings}
+    for finding in check_running_guests(running + _fetch_neighbours(selection, running)):
+        is_listed = any(guest.vm_id in selection.shown_ids for guest in finding.machines)
+        if is_listed and not reported_pairs.issuperset(_list_pairs(finding)):
+            findings.append(finding)
     for conflict in fetch_start_conflicts(selection):
-        if conflict.machine.vm_id in selection.shown_ids:
-            findings.append(Finding(Severity.NOTICE, _describe_start_conflict(conflict)))
+        machine = conflict.machine
+        is_relevant = not selection.has_many_machines or may_start_at_boot(machine)
+        if is_relevant and machine.vm_id in selection.shown_ids:
+            findings.append(Finding(Severity.NOTICE, conflict.describe()))
     return Details(findings=findings)
 
 
-def _describe_start_conflict(conflict: StartConflict) -> str:
-    machine = conflict.machine
-    text = (
-        f"Starting {machine.short} can cause an address conflict: {conflict.describe_holders()}. "
-        f"Ask the user before starting {machine.short}."
-    )
-    if conflict.starts_at_boot and not (machine.managed or is_locked_at_boot(machine)):
-        text += (
-            f" Start at boot is on, so the next boot of {machine.node} can cause the conflict too."
-        )
-    return text
+def _list_pairs(finding: Finding) -> Iterator[tuple[int, int]]:
+    return combinations(sorted(guest.vm_id for guest in finding.machines), 2)
+
+
+def _fetch_neighbours(selection: Selection, running: GuestConfigs) -> GuestConfigs:
+    """Return the unlisted guests that the overview compares with the running ones."""
+    guests = [guest for guest in selection.all_machines if not guest.template]
+    if len(guests) > MAX_CONFIG_LOOKUPS:
+        return []
+    nodes = {machine.node for machine, config in running if any(list_addresses(config))}
+    neighbours = [
+        guest
+        for guest in guests
+        if guest.status == "running" and guest.vm_id not in selection.shown_ids
+        if guest.node in nodes and guest.node not in selection.reader.timeouts
+    ]
+    return fetch_first_optional_configs(selection.reader, neighbours)
 
 
 def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
     for (first, first_config), (second, second_config) in combinations(running, 2):
-        if addresses := _describe_shared_addresses(first_config, second_config):
+        if addresses := describe_shared_addresses(first_config, second_config):
             text = (
                 f"{first.label} and {second.label} are both running, and both are configured with "
                 f"{addresses}. If they are on the same network, this can be an address conflict. "
                 "Check the network settings of both."
             )
-            yield Finding(Severity.WARNING, text)
+            yield Finding(Severity.WARNING, text, machines=[first, second])
 
 
 def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> Iterator[Finding]:
@@ -122,7 +126,7 @@ def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> It
     for (node, network, address), group in groups.items():
         guests = {report.machine.vm_id: report for report in group}.values()
         pairs = combinations((report.config for report in guests), 2)
-        if selection.has_few_machines and all(starmap(_describe_shared_addresses, pairs)):
+        if selection.has_few_machines and all(starmap(describe_shared_addresses, pairs)):
             continue  # `_check_running_machines` warns of these guests
         if len(guests) > 1 and any(report.is_own for report in group):
             text = (
@@ -130,7 +134,7 @@ def _check_reported_addresses(selection: Selection, running: GuestConfigs) -> It
                 f"and connected to {network}, and each reports IP address {address}. This can be "
                 "an address conflict. Check their network settings, also inside the guests."
             )
-            yield Finding(Severity.WARNING, text)
+            yield Finding(Severity.WARNING, text, machines=[report.machine for report in guests])
 
 
 def _fetch_reported_addresses(
@@ -175,7 +179,7 @@ def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:
     conflicts = []
     unsettled = []
     for machine, config in stopped:
-        if machine_conflicts := _find_conflicts(machine, config, running + searched):
+        if machine_conflicts := find_start_conflicts(machine, config, running + searched):
             conflicts += machine_conflicts
         elif _has_static_address(config):
             unsettled.append(machine)
@@ -197,7 +201,7 @@ def _list_described_machines(selection: Selection) -> list[Machine]:
 
 def _may_start(selection: Selection, machine: Machine, config: GuestConfig) -> bool:
     """Whether a machine with an address is stopped, and is in a short list or starts at boot."""
-    if not machine.is_off or not any(_list_addresses(config)):
+    if not machine.is_off or not any(list_addresses(config)):
         return False
     is_in_short_list = machine.vm_id in selection.shown_ids and not selection.has_many_machines
     return is_in_short_list or config.starts_at_boot
@@ -241,37 +245,3 @@ def _rank_as_original(copy: Machine, guest: Machine) -> tuple[int, ...]:
         -len(list(common_prefix)),
         guest.node != copy.node,
     )
-
-
-def _find_conflicts(
-    machine: Machine, config: GuestConfig, running: GuestConfigs
-) -> list[StartConflict]:
-    groups = group_by(running, lambda pair: _describe_shared_addresses(config, pair[1]))
-    return [
-        StartConflict(machine, [guest for guest, _ in group], addresses, config.starts_at_boot)
-        for addresses, group in groups.items()
-        if addresses
-    ]
-
-
-def _describe_shared_addresses(first: GuestConfig, second: GuestConfig) -> str:
-    """Name the addresses that two guests have on one bridge and VLAN, or return "".
-
-    Example: IP address 10.0.0.53 and MAC address BC:24:11:00:00:01 on vmbr0 VLAN 20
-    """
-    taken = set(_list_addresses(second))
-    shared = dict.fromkeys(pair for pair in _list_addresses(first) if pair in taken)
-    return join_truncated(
-        f"{' and '.join(address for _, address in group)} on {network}"
-        for network, group in group_by(shared, lambda pair: pair[0]).items()
-    )
-
-
-def _list_addresses(config: GuestConfig) -> Iterator[tuple[str, str]]:
-    """Yield the network and the labelled address for each address of a connected interface."""
-    for interface in config.interfaces:
-        if interface.is_connected:
-            for address in interface.ip_addresses:
-                yield interface.network, f"IP address {address}"
-            if interface.mac_address:
-                yield interface.network, f"MAC address {interface.mac_address}"

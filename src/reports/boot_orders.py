@@ -1,6 +1,7 @@
-"""Name the VMs in a list with details whose boot order has no disk."""
+"""Name the VMs whose boot order has no disk."""
 
 from ..cluster.guests.config import fetch_machines_with_configs
+from ..cluster.guests.config_search import GuestConfigs
 from ..text.formatting import inflect
 from ..text.names import format_names_or_ids
 from .selection import Details, Selection
@@ -16,13 +17,19 @@ RESTART_ADVICE = (
 def fetch_boot_order_note(selection: Selection) -> Details:
     """The machines must have their addresses: a VM that reports one has booted from somewhere."""
     silent = [m for m in selection.live if m.type == "qemu" and not (m.template or m.addresses)]
+    note = describe_boot_orders(fetch_machines_with_configs(selection.reader, silent))
+    return Details(notes=[note] if note else [])
+
+
+def describe_boot_orders(configs: GuestConfigs) -> str:
+    """Name those of the VMs that have no disk in their boot order, or return ""."""
     affected = [
         (vm, config)
-        for vm, config in fetch_machines_with_configs(selection.reader, silent)
+        for vm, config in configs
         if config.is_complete and config.lacks_disk_in_boot_order
     ]
     if not affected:
-        return Details()
+        return ""
     vms = [vm for vm, _ in affected]
     note = (
         f"No disk or inserted CD is in the boot order of {format_names_or_ids(vms)}. Unless "
@@ -33,4 +40,4 @@ def fetch_boot_order_note(selection: Selection) -> Details:
         note += f" {UNUSED_DISK_ADVICE}"
     if not all(vm.is_off for vm in vms):
         note += f" {RESTART_ADVICE}"
-    return Details(notes=[note])
+    return note

@@ -38,6 +38,8 @@ from .selection import Details, Selection
 
 FILE_SYSTEMS_GAP_LABEL = "file systems of VMs"
 ROOT_MOUNTPOINTS = ("/", "C:\\")
+HOME_ASSISTANT_MOUNTPOINT = "/mnt/data"  # its root is a read-only image
+MAY_BE_INTENDED = "Unless that is intended, as on a recorder, check what uses the space."
 BOOT_MOUNTPOINTS = ("/boot", "/boot/efi", "/efi")  # small on purpose, and rarely last on their disk
 # File systems normally cover at least this much of a VM's disks. The rest is swap or reserved.
 NORMAL_COVERAGE_RATIO = 0.8
@@ -49,7 +51,8 @@ class VmFileSystems(NamedTuple):
     """The file systems that a VM's guest agent lists, and the VM's disks. Sizes are in bytes."""
 
     vm: Machine
-    listed: list[FileSystem]  # never empty
+    listed: list[FileSystem]
+    full: list[FileSystem]  # the nearly full ones that a finding is about
     config: GuestConfig | None  # without it, the disks' sizes count as 0
 
     @property
@@ -67,12 +70,6 @@ class VmFileSystems(NamedTuple):
         return sum(file_system.total for file_system in self.listed)
 
     @property
-    def full(self) -> list[FileSystem]:
-        """The nearly full file systems. The root is first, because a long list is cut off."""
-        full = [file_system for file_system in self.listed if file_system.fullness >= FULL]
-        return sorted(full, key=lambda fs: (fs.mountpoint not in ROOT_MOUNTPOINTS, -fs.fullness))
-
-    @property
     def growable(self) -> tuple[str, ...]:
         """The mount points of the full file systems that may have room to grow, sorted."""
         if self.listed_size >= NORMAL_COVERAGE_RATIO * sum(self.virtual_disk_sizes):
@@ -87,6 +84,15 @@ class VmFileSystems(NamedTuple):
         )
 
 
+def build_vm_file_systems(
+    vm: Machine, listed: list[FileSystem], config: GuestConfig | None
+) -> VmFileSystems:
+    """The root is the first of the full file systems, because a long list is cut off."""
+    full = [file_system for file_system in listed if file_system.fullness >= FULL]
+    full.sort(key=lambda fs: (fs.mountpoint not in ROOT_MOUNTPOINTS, -fs.fullness))
+    return VmFileSystems(vm, listed, full, config)
+
+
 def fetch_file_system_details(
     reader: ClusterReader, vms: list[Machine], addresses: AddressResponses
 ) -> Details:
@@ -98,19 +104,40 @@ def fetch_file_system_details(
     for vm in vms:
         response = responses.get(vm.vm_id, addresses[vm.vm_id])
         if isinstance(response, list) and response:
-            guests.append(VmFileSystems(vm, response, configs.get(vm.vm_id)))
+            guests.append(build_vm_file_systems(vm, response, configs.get(vm.vm_id)))
         elif isinstance(response, ProxmoxError) and (vm.vm_id in responses or _is_late(response)):
             reader.gaps.add(FILE_SYSTEMS_GAP_LABEL, response, vm.node)
     details = Details()
     for guest in guests:
         _record_usage(details, guest)
-    without_room = [guest for guest in guests if not guest.growable]
-    details.findings += _check_full_file_systems(without_room)
-    details.findings += _check_growable_file_systems([guest for guest in guests if guest.growable])
+    details.findings += _check_all_file_systems(guests)
     # A failed request has no response, and is listed under "Not checked".
     details.notes += _describe_unknown_usage([vm for vm in vms if responses.get(vm.vm_id) == []])
-    details.notes += _describe_low_coverage(without_room)  # the others' warning has the sizes
+    # The other VMs' warning has the sizes.
+    details.notes += _describe_low_coverage([guest for guest in guests if not guest.growable])
     return details
+
+
+def check_system_disks(guests: list[VmFileSystems]) -> Iterator[Finding]:
+    """Warn only of the operating system's own file system, and mention the other full ones.
+
+    The disks of recorders, parity disks and /boot are often full by design.
+    """
+    systems = []
+    for guest in guests:
+        has_root = any(fs.mountpoint in ROOT_MOUNTPOINTS for fs in guest.listed)
+        mountpoints = ROOT_MOUNTPOINTS if has_root else (HOME_ASSISTANT_MOUNTPOINT,)
+        system = [fs for fs in guest.full if fs.mountpoint in mountpoints]
+        systems.append(guest._replace(full=system))
+        if others := [fs for fs in guest.full if fs not in system]:
+            usage = _describe_full_file_systems(guest._replace(full=others), is_rest=bool(system))
+            yield Finding(Severity.INFO, f"{usage} {MAY_BE_INTENDED}")
+    yield from _check_all_file_systems(systems)
+
+
+def _check_all_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
+    yield from _check_full_file_systems([guest for guest in guests if not guest.growable])
+    yield from _check_growable_file_systems([guest for guest in guests if guest.growable])
 
 
 def _is_late(error: ProxmoxError) -> bool:
@@ -170,11 +197,12 @@ def _describe_usage_and_coverage(guests: list[VmFileSystems]) -> str:
     return describe_shared_problem([guest.vm for guest in guests], problem, details)
 
 
-def _describe_full_file_systems(guest: VmFileSystems) -> str:
+def _describe_full_file_systems(guest: VmFileSystems, is_rest: bool = False) -> str:
     count = len(guest.full)
     if count == 1:
         return describe_full_file_system(guest.vm, guest.full[0])
-    return f"{guest.vm.label} has {count} nearly full file systems: {_format_usages(guest)}."
+    quantity = f"{count} more" if is_rest else count
+    return f"{guest.vm.label} has {quantity} nearly full file systems: {_format_usages(guest)}."
 
 
 def _format_usages(guest: VmFileSystems) -> str:

@@ -1,18 +1,23 @@
 """Warn of the VMs that Proxmox shows as running, but whose kernel may have stopped."""
 
+from collections.abc import Iterator
+
 from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, RESUME_GRACE_SECONDS, fetch_freeze_times
+from ..cluster.tasks.task_lists import TaskHistory
 from ..diagnostics.rules.base import Finding, Severity
+from ..models import Machine
 from .selection import Details, Selection
 
 
 def fetch_frozen_vms(selection: Selection) -> Details:
-    """Check the running VMs of a list with details, which has already fetched their status."""
-    details = Details()
-    reader = selection.reader
-    vms = [vm for vm in selection.live if vm.type == "qemu" and vm.status == "running"]
-    resumes = selection.history.list_tasks_active_since(
-        reader.now - RESUME_GRACE_SECONDS, ("qmresume",)
-    )
+    return Details(findings=list(check_frozen_vms(selection.history, selection.live)))
+
+
+def check_frozen_vms(history: TaskHistory, machines: list[Machine]) -> Iterator[Finding]:
+    """Check the running VMs among machines whose live status the call has already fetched."""
+    reader = history.reader
+    vms = [vm for vm in machines if vm.type == "qemu" and vm.status == "running"]
+    resumes = history.list_tasks_active_since(reader.now - RESUME_GRACE_SECONDS, ("qmresume",))
     resumed_ids = {task.vm_id for task in resumes}
     freeze_times = fetch_freeze_times(reader, [vm for vm in vms if vm.vm_id not in resumed_ids])
     for vm in vms:
@@ -23,5 +28,4 @@ def fetch_frozen_vms(selection: Selection) -> Details:
                 f"no disk I/O since {since}. The latest {MIN_SILENT_MINUTES} minutes of RRD data "
                 "show no outgoing traffic. Look at the VM's console."
             )
-            details.findings.append(Finding(Severity.WARNING, text))
-    return details
+            yield Finding(Severity.WARNING, text)

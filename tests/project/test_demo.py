@@ -51,6 +51,7 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert "matches (name 10.0.0.12): 1 running" in output
     assert "VM 101 (db) waited mainly for disk" in output
     overview = output.split("\n# ")[1]
+    assert "WARNING: The root disk of VM 100 (web) on pve1 is 94% full." in overview
     assert re.search(r"VM 103 \(mail\) on pve1 has become busier: .* 41% .* 11% before", overview)
     assert "Usage over time\n- VM 103 (mail): averages while it ran\n  day | CPU" in output
     disk_rates = re.findall(r"(?m)^  \w{3} 2026-12-\d\d \|.* GiB \| ([\d.]+) MiB/s", output)

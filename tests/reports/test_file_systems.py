@@ -325,6 +325,6 @@ def test_the_overview_names_what_it_does_not_check_inside_guests(ask):
     not_seen = ask().data["not_seen"]
     assert "disk usage of containers' mount points" in not_seen
     assert (
-        "disk usage inside VMs, frozen VMs, boot orders without a disk, and address conflicts "
-        "within a node: use list_machines with details=true, for up to 100 machines at a time"
+        "VMs' own ZFS pools and network shares, frozen VMs without a balloon driver, and most IP "
+        "address conflicts"
     ) in not_seen

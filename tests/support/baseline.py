@@ -14,6 +14,7 @@ from itertools import zip_longest
 
 from src.app.rendering.rows import EMPTY_CELL
 from src.reports.infrastructure import NO_PROBLEMS
+from src.reports.vm_visits import Obstacle
 from src.text.sanitize import quote_proxmox
 from tests.support.mcp_client import Answer
 
@@ -23,6 +24,8 @@ METRIC = re.compile(
     r"([\d.]+ of )?[\d.]+ ?(%|[KMGT]iB|days|h\b|min|s\b) ?|load .*| \(\d+ cores in .*"
 )
 GUEST_MEMORY = re.compile(r"\n  Guests' memory: .*")  # metrics, which change with any machine
+# As on the healthy cluster, whose VMs have no agents. The line changes with any VM.
+NO_GUEST_AGENTS = re.compile(rf"\n- disk usage inside .*: {Obstacle.NO_REPORT}")
 NODE_LOAD = re.compile(r"- Node \S+: CPU")  # compared like a row
 # Example: "IP: ". The exceptions are basic columns and remarks, which are always kept.
 DETAIL = re.compile(
@@ -81,6 +84,7 @@ def split_answer(answer: Answer, details: Details) -> tuple[list[tuple[str, str]
     row is a list of cells.
     """
     text = GUEST_MEMORY.sub("", answer.text.replace(QUOTE_PREFIX, ""))
+    text = NO_GUEST_AGENTS.sub("", text)
     if "summary" not in (answer.data or {}):
         return [("ERROR: " if answer.is_error else "", text)], []
     lines, rows = [], []

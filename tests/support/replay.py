@@ -282,7 +282,7 @@ class Replay:
         _, _, node, kind, vm_id, *_ = path.split("/")
         rows = self._look_up_get(f"/nodes/{node}/{kind}")[0].get("data") or []
         resources = self._look_up_get("/cluster/resources")[0].get("data") or []
-        rows = rows or [row for row in resources if row["type"] == kind and row["node"] == node]
+        rows = rows + [row for row in resources if (row["type"], row.get("node")) == (kind, node)]
         machine = next((row for row in rows if str(row["vmid"]) == vm_id), None)
         state = next(
             (row["status"] for row in resources if row.get("id") == f"{kind}/{vm_id}"), None

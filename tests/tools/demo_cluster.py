@@ -176,6 +176,8 @@ class DemoCluster(Cluster):
             case ["", "nodes", _, "qemu"]:
                 for row in data:
                     row["mem"] = row["memhost"]  # this list does not ask the balloon driver
+            case ["", "nodes", _, "qemu", vm_id, "status", "current"]:
+                data |= {"agent": 1} if GUESTS[int(vm_id)].has_guest_tools else {}
             case ["", "nodes", node, "storage"]:
                 for row in data:
                     if row["storage"] == "local-lvm":

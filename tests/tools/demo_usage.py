@@ -65,7 +65,7 @@ class Guest(NamedTuple):
 
 
 GUESTS = {
-    100: Guest("web", "pve1", "10.0.0.10", 4, 8, 40, 0.22, 0.45, "prod"),
+    100: Guest("web", "pve1", "10.0.0.10", 4, 8, 40, 0.22, 0.94, "prod"),
     101: Guest("db", "pve2", "10.0.0.12", 12, 32, 300, 0.14, 0.71, "prod"),
     102: Guest("archive", "pve1", "10.0.0.14", 2, 4, 500, 0.03, 0.8, storage="old-nas"),
     103: Guest("mail", "pve1", "10.0.0.25", 4, 16, 250, 0.11, 0.52, "prod", added_cpu=0.3),

@@ -71,6 +71,11 @@ def parse_freeze_age(first: GuestStatus, last: GuestStatus, now: float) -> int |
     return int(now - since) if since else None
 
 
+def has_balloon_report(status: GuestStatus) -> bool:
+    """Whether a balloon driver has ever reported, which shows that the guest has booted."""
+    return bool(_parse_last_report(status))
+
+
 def _parse_silent_since(status: GuestStatus, now: float) -> float | None:
     """Return the time of the last balloon report or disk request.
 

@@ -62,6 +62,7 @@ SILENT_AGENT_SUFFIX = "agent configured but not running?"
 FAILED_NOTIFICATION_LINE = re.compile(
     rf"^ERROR: {NOTIFICATION_ERROR} [`']([\w.-]+|<[^<>\n]+>)[`']", re.MULTILINE
 )
+SUSPEND_MODE_LINE = "INFO: backup mode: suspend"
 GUEST_STOP_LINE = "INFO: stopping virtual guest"  # logged before the attempt
 # How the shutdown of a VM or a container fails, or the hook that precedes it.
 GUEST_STOP_ERROR = re.compile(r"command 'qm shutdown |container did not stop|command .* pre-stop ")
@@ -106,6 +107,7 @@ class BackupResult(NamedTuple):
     thaw_error: str = ""  # the guest's file systems may have stayed frozen
     was_already_frozen: bool = False
     was_agent_silent: bool = False
+    used_suspend_mode: bool = False
     has_no_disks: bool = False  # the archive holds only a VM's configuration
     has_failed_to_stop: bool = False  # the guest was still running when its backup gave up
     full_target_error: str = ""  # the message that shows that the target had no room, if any
@@ -340,6 +342,7 @@ def _parse_result(lines: list[str], end_time: int, status: str) -> BackupResult:
         thaw_error=_parse_thaw_error(log),
         was_already_frozen=ALREADY_FROZEN_LINE in lines,
         was_agent_silent=any(line.endswith(SILENT_AGENT_SUFFIX) for line in lines),
+        used_suspend_mode=SUSPEND_MODE_LINE in lines,
         has_no_disks=NO_DISKS_LINE in lines,
         has_failed_to_stop=bool(GUEST_STOP_ERROR.match(status)),
         full_target_error="" if is_good else _parse_full_target_error(lines, status),

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from src.reports.infrastructure import DETAILS_HINT
+from src.reports.inside_guests import NEVER_SEEN
 from tests.support.backup_nights import (
     LAST_NIGHT,
     NIGHTLY_JOB,
@@ -170,14 +170,14 @@ def test_a_reset_or_a_clean_backup_ends_the_notice(call, later):
 def test_a_stopped_vm_is_not_frozen(call):
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP
     answer = call(*state, set_machine("qemu/100", status="stopped", uptime=0))
-    assert "frozen" not in answer.text.replace(DETAILS_HINT, "")
+    assert "frozen" not in answer.text.replace(NEVER_SEEN, "")
 
 
 def test_a_live_migration_does_not_thaw_the_vm(call):
     start = RESET | {"upid": "UPID:pve1:1:qmstart:100:", "type": "qmstart", "user": "root@pam"}
     migration = start | {"upid": "UPID:pve2:1:qmigrate:100:", "type": "qmigrate", "node": "pve2"}
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, add_task(start, [])
-    assert "frozen" not in call(*state).text.replace(DETAILS_HINT, "")
+    assert "frozen" not in call(*state).text.replace(NEVER_SEEN, "")
     assert "may still be frozen" in call(*state, add_task(migration, [])).text
 
 

@@ -1,0 +1,119 @@
+"""The overview's checks inside the guests: full disks, freezes, boot orders and addresses.
+
+They need requests for each guest, so they run only on a small cluster, after all other checks, and
+only if no request has timed out. They give no good news, because each of them can miss a problem.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ..cluster.backups.backups import fetch_backup_jobs, find_due_backups
+from ..cluster.backups.record import fetch_backup_record
+from ..cluster.guests.config_search import MAX_CONFIG_LOOKUPS, GuestConfigs, fetch_configs_in_pairs
+from ..diagnostics.rules.base import Finding, RuleContext, Severity, record_errors_as_unchecked
+from ..models import Machine
+from ..text.formatting import group_by
+from ..text.names import format_names_or_ids
+from ..transport.reader import ClusterReader
+from .boot_orders import describe_boot_orders
+from .file_systems import build_vm_file_systems, check_system_disks
+from .filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
+from .shared_addresses import check_running_guests, find_start_conflicts, may_start_at_boot
+from .vm_visits import Visit, fetch_visits, probe_node_responds
+
+DETAILS_HINT = (
+    "disk usage inside VMs, frozen VMs, boot orders without a disk, and address conflicts within a "
+    "node: use list_machines with details=true, for up to "
+    f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} machines at a time"
+)
+NEVER_SEEN = (
+    "VMs' own ZFS pools and network shares, frozen VMs without a balloon driver, and most IP "
+    "address conflicts"
+)
+
+
+class GuestChecks(NamedTuple):
+    """The findings inside the guests, and the line on what the answer cannot have seen there."""
+
+    findings: list[Finding]
+    not_checked: str
+
+
+SKIPPED = GuestChecks([], DETAILS_HINT)
+
+
+def fetch_guest_checks(context: RuleContext) -> GuestChecks:
+    """Call this after the rules, whose backup logs it reads again without new requests."""
+    with record_errors_as_unchecked(context.reader, "the checks inside guests"):
+        if context.reader.timeouts:
+            return SKIPPED
+        guests = [machine for machine in context.fetch_machines() if not machine.template]
+        if len(guests) <= MAX_CONFIG_LOOKUPS:
+            return _fetch_checks(context, guests)
+    return SKIPPED
+
+
+def _fetch_checks(context: RuleContext, guests: list[Machine]) -> GuestChecks:
+    reader = context.reader
+    due = find_due_backups(fetch_backup_jobs(reader, guests))
+    record = fetch_backup_record(context.fetch_history(), context.fetch_machines(), due)
+    guests = [guest for guest in guests if guest.node in reader.online]
+    compared = [
+        guest
+        for guest in guests
+        if guest.status == "running" or may_start_at_boot(guest)
+        if probe_node_responds(reader, guest.node)
+    ]
+    subject = "boot orders and address conflicts"
+    config_worker = reader.api.submit(fetch_configs_in_pairs, reader, compared, subject)
+    vms = [guest for guest in guests if guest.type == "qemu" and guest.runs and not guest.is_off]
+    visits = fetch_visits(record, vms)
+    visited = {visit.vm.vm_id: visit.vm for visit in visits}
+    configs = [
+        (visited.get(guest.vm_id, guest), config) for guest, config in config_worker.result()
+    ]
+    findings = [
+        *(*visit.findings for visit in visits),
+        *_check_file_systems(visits, configs),
+        *_check_boot_orders(visits, configs),
+        *_check_addresses(configs),
+    ]
+    _record_unknown_usage(reader, visits)
+    return GuestChecks(findings, NEVER_SEEN)
+
+
+def _check_file_systems(visits: list[Visit], configs: GuestConfigs) -> Iterator[Finding]:
+    config_by_id = {guest.vm_id: config for guest, config in configs}
+    return check_system_disks(
+        [
+            build_vm_file_systems(visit.vm, visit.file_systems, config_by_id.get(visit.vm.vm_id))
+            for visit in visits
+            if isinstance(visit.file_systems, list)
+        ]
+    )
+
+
+def _check_boot_orders(visits: list[Visit], configs: GuestConfigs) -> Iterator[Finding]:
+    unproven_ids = {visit.vm.vm_id for visit in visits if visit.has_status and not visit.has_booted}
+    vms = [(vm, c) for vm, c in configs if vm.vm_id in unproven_ids and vm.status == "running"]
+    if text := describe_boot_orders(vms):
+        yield Finding(Severity.NOTICE, text)
+
+
+def _check_addresses(configs: GuestConfigs) -> Iterator[Finding]:
+    running = [(guest, config) for guest, config in configs if guest.status == "running"]
+    yield from check_running_guests(running)
+    for guest, config in configs:
+        if may_start_at_boot(guest) and config.starts_at_boot:
+            for conflict in find_start_conflicts(guest, config, running):
+                yield Finding(Severity.NOTICE, conflict.describe())
+
+
+def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:
+    """A VM's status shows whether it may be frozen, so without it, that is unknown too."""
+    unknown = [visit for visit in visits if visit.obstacle and not visit.vm.is_off]
+    groups = group_by(unknown, lambda visit: (visit.obstacle, visit.has_status))
+    for (obstacle, has_status), group in groups.items():
+        subject = "disk usage inside" if has_status else "disk usage and freezes of"
+        names = format_names_or_ids([visit.vm for visit in group])
+        reader.gaps.add(f"{subject} {names}", str(obstacle))
