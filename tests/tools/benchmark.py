@@ -22,6 +22,7 @@ from pathlib import Path
 
 import psutil
 
+from src.reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from tests.support.process import ROOT, Server
 from tests.tools.large_cluster import (
     BACKUP_STATES,
@@ -62,6 +63,11 @@ RETENTION_CALLS = {
     "overview": ("list_infrastructure", {}),
     "lookup": ("list_machines", {"name": "app-0016"}),
 }
+AGENT_LATENCIES = (LATENCY, 0.3)
+AGENT_VM_COUNTS = (3, 10, 30, 100)
+SILENT_AGENT_COUNTS = (0, 1, 6)
+AGENT_ROUNDS = 3
+VISITED_CLUSTERS = ((1, 14), (1, 30), (3, 30), (16, 400))  # nodes and machines
 DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
     (16, 400, "list_infrastructure", {}),
@@ -153,7 +159,8 @@ def print_row(label: str, rounds: Sequence[Sequence[float]]) -> None:
     medians = [statistics.median(figures) for figures in zip(*rounds, strict=True)]
     row = f"{label:56}" + "".join(f"{median:8,.0f}" for median in medians)
     if len(medians) > 1:
-        row += f"{statistics.median(ours / theirs for ours, theirs in rounds):8.2f}"
+        ratios = [ours / theirs for ours, theirs in rounds if theirs]
+        row += f"{statistics.median(ratios):8.2f}" if ratios else ""
     print(row, flush=True)
 
 
@@ -327,6 +334,44 @@ def measure_retentions(checkouts: list[Path]) -> None:
         measure_calls(checkouts, label, (4, machines), {"overlapping_jobs": jobs}, RETENTION_CALLS)
 
 
+def measure_agents(checkouts: list[Path]) -> None:
+    """Print the time of a first list with details, and how many VMs get their agents' figures."""
+    for latency, vms, silent in product(AGENT_LATENCIES, AGENT_VM_COUNTS, SILENT_AGENT_COUNTS):
+        with serve_in_subprocess(1, 0, latency, running_vms=vms, silent_agents=silent) as environ:
+            runs = [partial(measure_first_details, path, environ, vms) for path in checkouts]
+            label = f"{1000 * latency:.0f} ms, {vms} VMs, {min(silent, vms)} silent"
+            print_figures(label, runs, AGENT_ROUNDS)
+
+
+def measure_first_details(checkout: Path, environ: dict[str, str], vms: int) -> dict[str, float]:
+    """Ask for details only if they need it, because the argument also extends the deadline."""
+    with start_server(checkout, environ) as server:
+        server.request("tools/list")
+        time.sleep(FIRST_CALL_PAUSE)
+        started = time.perf_counter()
+        result = server.call_tool("list_machines", details=vms > MAX_MACHINES_WITH_DEFAULT_DETAILS)
+        milliseconds = 1000 * (time.perf_counter() - started)
+    text = result["content"][0]["text"]
+    addresses, disks = text.count("10.0.0.12"), text.count("9.0 of 32.0 GiB")
+    return {"time": milliseconds, "addresses": addresses, "disks": disks}
+
+
+def measure_guest_checks(checkouts: list[Path]) -> None:
+    """Print the time of a server's first two overviews, with and without the checks in guests."""
+
+    def measure_two(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
+        with start_server(checkout, environ) as server:
+            server.request("tools/list")
+            time.sleep(FIRST_CALL_PAUSE)
+            run = partial(call_tool, server, "list_infrastructure")
+            return {"first overview": measure_time(run), "second overview": measure_time(run)}
+
+    for nodes, machines in VISITED_CLUSTERS:
+        with serve_in_subprocess(nodes, machines, LATENCY) as environ:
+            runs = [partial(measure_two, checkout, environ) for checkout in checkouts]
+            print_figures(f"{nodes} nodes, {machines} machines", runs, SLOW_CALL_ROUNDS)
+
+
 def measure_calls(
     checkouts: list[Path], label: str, size: tuple[int, int], options: dict, calls: dict
 ) -> None:
@@ -383,6 +428,8 @@ MEASUREMENT_BY_OPTION = {
     "changes": measure_changes,
     "retentions": measure_retentions,
     "upgrades": measure_upgrades,
+    "agents": measure_agents,
+    "guests": measure_guest_checks,
     "growth": measure_growth,
 }
 

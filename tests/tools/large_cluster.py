@@ -56,6 +56,8 @@ NORMAL_USAGE |= {"maxdisk": 94 << 30}
 CPU_PEAK_NODE = "pve01"
 CPU_PEAK = UsageEpisode(NOW - 18 * HOUR, NOW - 17 * HOUR, {"cpu": 0.97})
 FILE_SYSTEM = {"name": "sda1", "mountpoint": "/", "used-bytes": 9 << 30, "total-bytes": 32 << 30}
+AGENT_PING_SECONDS = 3
+SILENT_AGENT_ERROR = "QEMU guest agent is not running"
 AGENT_RESULTS = {
     "network-get-interfaces": [{"name": "ens18", "ip-addresses": [{"ip-address": "10.0.0.12"}]}],
     "get-fsinfo": [FILE_SYSTEM],
@@ -248,6 +250,8 @@ def build_cluster(
     changes: int = 0,
     overlapping_jobs: int = 0,
     apt_runs: int = 0,
+    running_vms: int = 0,
+    silent_agents: int = 0,
 ) -> Cluster:
     """Return the cluster of `populate_large_cluster`, with `latency` seconds per request.
 
@@ -260,11 +264,16 @@ def build_cluster(
     `changes` is a number of pairs of conflicting backup jobs, and of long backups per node and day.
     `overlapping_jobs` is the number of backup jobs that each have nearly all machines.
     `apt_runs` is the number of runs in each node's APT history, which also makes the nodes newer.
+    `running_vms` adds VMs to the first node. `silent_agents` of them, evenly spread, are silent.
     """
     pve = FakePve()
     cluster = Cluster(pve)
     fakepve_respond = cluster.original
     populate_large_cluster(pve, nodes, machines)
+    added_ids = range(100 + machines, 100 + machines + running_vms)
+    for vm_id in added_ids:
+        pve.add_vm(vm_id, f"vm-{vm_id}", node=min(pve.nodes), status="running").started_at -= DAY
+    silent_ids = {added_ids[n * running_vms // silent_agents] for n in range(silent_agents)}
     default_stats = pve._node_stats
     pve._node_stats = lambda online: (
         default_stats(online) | {"uptime": NODE_UPTIME} if online else {}
@@ -330,6 +339,12 @@ def build_cluster(
             data = build_apt_history_json(apt_runs)
         elif top == "nodes" and rest[-1:] == ["log"]:
             data = build_backup_log_json(rest[2], vm_ids_by_node[rest[0]], backups)
+        elif "qemu" in rest and rest[-2:] == ["status", "current"]:
+            status = json.loads((await fakepve_respond(request, *options)).text)["data"]
+            data = json.dumps(status | {"agent": 1})
+        elif "agent" in rest and int(rest[2]) in silent_ids:
+            await asyncio.sleep(AGENT_PING_SECONDS)
+            return web.json_response({"data": None}, status=500, reason=SILENT_AGENT_ERROR)
         elif "agent" in rest:
             data = json.dumps({"result": AGENT_RESULTS[rest[-1]]})
         elif (healthy_data := healthy.find_response(path, healthy.RESPONSES)) is not None:
