@@ -1,6 +1,9 @@
 """Keep a start or reboot from loading saved memory that may be older than the VM's disks.
 
 This also refuses some harmless starts, as when the node has forgotten the hibernation's task.
+
+A token without Sys.Audit gets the warning on a VM that runs with saved memory only after its own
+failed resume. Otherwise, only the VM's row in `list_machines` with `name` mentions that memory.
 """
 
 from ..cluster.guests.saved_memory import has_saved_memory, is_memory_in_use

@@ -2,7 +2,8 @@
 
 Proxmox's default is 60 s. After that, HA cuts a VM's power, a container's reboot kills it, and a
 VM's reboot cancels the restart. A longer timeout has a price, because it also holds up a forced
-stop: HA discards one during its shutdown, and a reboot holds the guest's lock.
+stop: HA discards one during its shutdown, and a reboot holds the guest's lock. Slow shutdowns can
+also occupy all of a node's HA workers, four by default.
 
 A timeout in the request replaces `down=` in the guest's option `startup`, even a longer one. A VM
 whose configuration cannot be read therefore gets 30 minutes, which shortens only a longer `down=`.

@@ -6,7 +6,7 @@ from tests.support.periods import replay_state
 from tests.support.process import ROOT
 
 REFERENCE = (ROOT / "src/REFERENCE.md").read_text(encoding="utf-8")
-SHOWN_SECTIONS = ("Problems\n", "Nodes\n", "Not checked\n")
+SHOWN_SECTIONS = ("Problems\n", "Not checked\n")
 
 
 def test_the_sample_is_the_overview_of_a_recorded_host(monkeypatch):

@@ -1,6 +1,8 @@
 """Whether the backup tasks at a job's times have begun to take longer on a node.
 
-Only the task lists are read, so a rise is missed once the node has forgotten the earlier runs.
+Only the task lists are read, so a rise is missed once the node has forgotten the earlier runs. It
+is also missed for jobs that start together or wait for each other, and for a job with under five
+earlier runs on record.
 """
 
 import math

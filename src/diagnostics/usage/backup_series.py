@@ -3,6 +3,10 @@
 A task belongs to the line in which it began, or to the first if it began before the period. Its
 duration is that of the whole task, including any wait for another backup. Several jobs can share a
 column, which would read as a slowdown, so tasks that began at different times of day say when.
+
+A task "may have ended earlier" if the node's metrics are missing before its end, because Proxmox
+records the end late while pvestatd is stopped. "No data" means that the tasks were not read, have
+left the node's task history, died with the node, or are from before it joined the cluster.
 """
 
 import math

@@ -3,7 +3,8 @@
 Each node has its own rows of a storage, and only that node serves them, two requests at a time.
 pvedaemon reads them from a local file, so a dead mount cannot hold up the request. A storage that
 has been disabled or removed since the period is left out. A disabled one for backups is a gap,
-because a hook may enable it for each run.
+because a hook may enable it for each run. An inactive storage is read only for a period within the
+last 30 days.
 """
 
 from collections.abc import Collection

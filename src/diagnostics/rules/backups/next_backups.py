@@ -13,6 +13,10 @@ Known limits:
 - Before it reports a finding, such a list asks one node for the status of its backup storages.
 - The history is cached for an hour, and reaches back a month. Older archives do not count.
 - A script that frees space hours before each run can cause a false finding.
+- A storage without room in the six hours before the last run gets no finding, and neither does a
+  Backup Server, whose logs do not show the space that a backup takes.
+- The need omits other nodes that write at the same time, and a container's copy in suspend mode.
+- retention_sizes.py has the limits of the notice on a retention that does not fit.
 """
 
 from dataclasses import replace
