@@ -109,9 +109,10 @@ def _explain_runs(reader: ClusterReader, runs: list[AptRun], limit: int) -> tupl
     return sentences, sum(map(len, shown))
 
 
-def _rank(runs: list[AptRun]) -> tuple[bool, bool, int]:
+def _rank(runs: list[AptRun]) -> tuple[bool, bool, bool, int]:
     last = runs[-1]
-    return last.installs_main_package, not last.succeeded, last.start_time
+    is_unresolved = any(run.is_unresolved for run in runs)
+    return is_unresolved, last.installs_main_package, not last.succeeded, last.start_time
 
 
 def _describe_runs(runs: list[AptRun], times: TimeFormatter) -> str:

@@ -194,7 +194,7 @@ def test_other_versions_or_results_get_their_own_sentences(list_runs):
     assert all(f" on {node} at " in line for node, line in zip(NODES, lines, strict=True))
 
 
-def test_the_overview_prefers_main_packages_then_trouble_then_recency(list_runs):
+def test_the_overview_prefers_a_nodes_failed_last_run_then_other_trouble_then_recency(list_runs):
     *lines, omitted = list_runs(
         add_run(9 * DAY, "corosync", status="failed"),
         add_run(8 * DAY, "ceph"),
@@ -203,9 +203,17 @@ def test_the_overview_prefers_main_packages_then_trouble_then_recency(list_runs)
         add_run(5 * DAY, "vim"),
         add_run(DAY, "htop", node="pve2", status="failed"),
     )
-    names = "corosync", "lxc-pve", "qemu-server"
+    names = "corosync", "qemu-server", "htop"
     assert all(name in line for name, line in zip(names, lines, strict=True))
     assert omitted.startswith("Not listed: 3 runs of APT in the last 14 days. A short period (")
+
+
+def test_failures_that_a_success_has_followed_do_not_displace_a_failed_last_run(list_runs):
+    past = [add_run(n * HOUR, build_change("ceph", new=str(n)), status="failed") for n in (2, 3, 4)]
+    last = add_run(DAY, "proxmox-kernel-7.0", node="pve2", status="failed")
+    line, *_ = list_runs(*past, add_run(HOUR, "ceph"), last)
+    assert line.startswith("APT started on pve2 ")
+    assert line.endswith(AUDIT)
 
 
 def test_the_overview_counts_other_runs_only_beside_an_omitted_notable_one(list_runs):
