@@ -96,28 +96,36 @@ class AptRun(NamedTuple):
         return self.start_time <= span.end and (has_lasted or self.result is AptResult.RUNNING)
 
 
-def fetch_recent_apt_runs(
-    reader: ClusterReader, nodes: Collection[str], horizon: float | None = None
-) -> list[AptRun]:
-    """Return the runs of the last RECENT_DAYS.
+def fetch_recent_apt_runs(reader: ClusterReader, nodes: Collection[str]) -> list[AptRun]:
+    """Return the runs of the last RECENT_DAYS."""
+    return fetch_apt_runs(reader, nodes, _build_recent_span(reader))
+
+
+def fetch_nodes_with_doubtful_last_run(
+    reader: ClusterReader, nodes: Collection[str], horizon: float | None
+) -> set[str]:
+    """Return the nodes whose last recent run did not succeed, or whose request has failed.
 
     A call about a period passes its start as `horizon`, to share the period's requests.
     """
+    recent = _build_recent_span(reader)
+    return {
+        node
+        for node, runs in _fetch_runs_by_node(reader, nodes, horizon or recent.start).items()
+        if isinstance(runs, ProxmoxError)
+        or (isinstance(runs, list) and any(r.is_unresolved and r.overlaps(recent) for r in runs))
+    }
+
+
+def _build_recent_span(reader: ClusterReader) -> Span:
     end = reader.now + 365 * DAY  # a node's clock can be ahead
-    recent = Span(reader.now - RECENT_DAYS * DAY, end)
-    runs = fetch_apt_runs(reader, nodes, Span(min(horizon or recent.start, recent.start), end))
-    return [run for run in runs if run.overlaps(recent)]
+    return Span(reader.now - RECENT_DAYS * DAY, end)
 
 
 def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) -> list[AptRun]:
     """Return the runs within a span, oldest first, except successes that changed nothing."""
-    reader.prefetch(STATUS, nodes=nodes)
-    start = min(span.start, reader.now - RECENT_DAYS * DAY)  # all recent spans share one request
-    fetch = partial(_fetch_node_runs, reader, nodes, max(0, int(start) - MAX_RUN_DURATION))
-    workers = {node: reader.api.submit(fetch, node) for node in nodes}
-    results = {node: worker.result() for node, worker in workers.items()}
     runs = []
-    for node, result in results.items():
+    for node, result in _fetch_runs_by_node(reader, nodes, span.start).items():
         if isinstance(result, list):
             runs += [r for r in result if r.overlaps(span) and (r.package_count or not r.succeeded)]
         elif isinstance(result, str):
@@ -126,6 +134,16 @@ def fetch_apt_runs(reader: ClusterReader, nodes: Collection[str], span: Span) ->
             # As an error, a timeout would replace the node's gap for its other late requests.
             reader.gaps.add(APT_GAP_LABEL, NO_RESPONSE if is_timeout(result) else result, node)
     return sorted(runs, key=lambda run: (run.start_time, run.node))
+
+
+def _fetch_runs_by_node(
+    reader: ClusterReader, nodes: Collection[str], start: float
+) -> dict[str, list[AptRun] | ProxmoxError | str]:
+    reader.prefetch(STATUS, nodes=nodes)
+    start = min(start, reader.now - RECENT_DAYS * DAY)  # all recent spans share one request
+    fetch = partial(_fetch_node_runs, reader, nodes, max(0, int(start) - MAX_RUN_DURATION))
+    workers = {node: reader.api.submit(fetch, node) for node in nodes}
+    return {node: worker.result() for node, worker in workers.items()}
 
 
 def _fetch_node_runs(

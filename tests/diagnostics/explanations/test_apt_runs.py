@@ -422,9 +422,11 @@ def test_without_any_nodes_status_the_gap_blames_no_version(ask, version):
     ],
     ids=["late", "failed"],
 )
-def test_a_late_or_failed_request_is_a_gap_and_changes_nothing_else(ask, call, fault):
+def test_a_late_or_failed_request_is_a_gap_and_only_ends_the_good_news(ask, call, fault):
     expected = ask(NEWER_CLUSTER, **CALLS[call]).text.splitlines()
     answer = ask(NEWER_CLUSTER, fault, **CALLS[call])
     (gap,) = list_gaps(answer)
     assert gap.startswith("package upgrades on pve1: ")
-    assert set(answer.text.splitlines()) ^ set(expected) <= {f"- {gap}", "Not checked"}
+    changed = set(answer.text.splitlines()) ^ set(expected)
+    assert {line for line in changed if "no updates" not in line} <= {f"- {gap}", "Not checked"}
+    assert "no updates on pve1" not in answer.text  # the last run may have failed

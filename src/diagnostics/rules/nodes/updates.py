@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import takewhile
 
-from ....cluster.nodes.apt_history import APT_GAP_LABEL, fetch_recent_apt_runs
+from ....cluster.nodes.apt_history import APT_GAP_LABEL, fetch_nodes_with_doubtful_last_run
 from ....cluster.nodes.packages import (
     PACKAGES,
     PackageRow,
@@ -45,7 +45,8 @@ type PackagesByName = dict[str, PackageRow]
 
 def check_updates(context: RuleContext) -> Iterator[Finding]:
     reader = context.reader
-    apt_runs = fetch_recent_apt_runs(reader, context.node_names, context.horizon)
+    # Proxmox omits a kernel whose upgrade has failed, and with it that kernel's update.
+    doubtful = fetch_nodes_with_doubtful_last_run(reader, context.node_names, context.horizon)
     nodes = [node for node in context.fetch_nodes() if node.node not in reader.offline]
     packages_by_node = {
         node.node: packages
@@ -72,13 +73,11 @@ def check_updates(context: RuleContext) -> Iterator[Finding]:
     # A failed refresh leaves a fresh install without package lists, and has its own notice.
     failed = {node for node, task in refreshes.items() if task.failed}
     yield from _check_missing_repositories([n for n in without_repository if n not in failed])
-    # Proxmox omits a kernel whose upgrade has failed, and with it that kernel's update.
-    unfinished = incomplete.keys() | {run.node for run in apt_runs if run.is_unresolved}
     current = [
         node
         for node in packages_by_node
         if node in history.indexes and _confirm_package_list(reader, node, refreshes.get(node))
-        if node not in without_repository and node not in unfinished
+        if node not in without_repository and node not in incomplete and node not in doubtful
     ]
     if current and not pending:
         # The lists may be old: apt-get update only warns if it cannot resolve a host name.
