@@ -52,12 +52,13 @@ def check_pruned_backups(
 
 
 def _describe_omitted_conflicts(conflicts: list[RetentionConflict]) -> str:
+    """A bare ID, or "VM 100", also matches names such as vm1001, and a long list has no counts."""
     by_id = {machine.vm_id: machine for conflict in conflicts for machine in conflict.machines}
     machines = [by_id[vm_id] for vm_id in sorted(by_id)]
     return (
         f"Backup jobs are set to delete backups of {format_names_or_ids(machines)} that other jobs "
         "would keep if they ran alone. For the retentions to set, look up each machine: call "
-        "list_machines with its ID as the name."
+        f'list_machines with a name such as "ID {machines[0].vm_id}".'
     )
 
 

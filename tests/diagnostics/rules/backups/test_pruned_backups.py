@@ -1,5 +1,6 @@
 """Test the warning on a job that is set to delete the backups that another job would keep."""
 
+import re
 from functools import partial
 
 import pytest
@@ -374,8 +375,8 @@ def test_many_conflicts_displace_neither_other_problems_nor_gaps(call):
     assert others == (
         "WARNING: Backup jobs are set to delete backups of machines "
         f"{', '.join(map(str, range(1002, 1070)))} that other jobs would keep if they ran alone. "
-        "For the retentions to set, look up each machine: call list_machines with its ID as the "
-        "name."
+        "For the retentions to set, look up each machine: call list_machines with a name such as "
+        '"ID 1002".'
     )
     assert "not in any enabled backup job" in answer.text
     assert list_section(answer, "Not checked")
@@ -401,3 +402,11 @@ def test_a_lookup_has_its_counts_although_its_id_is_part_of_other_names(call):
     assert parse_advice(call(*state, tool="list_machines", name="100"))["nas-100-2"] == {
         "daily": 30
     }
+
+
+def test_the_advised_lookup_has_its_counts_although_many_names_contain_the_id(call):
+    state = [*add_guests_with_own_jobs(range(1000, 1020)), *add_own_jobs(100)]
+    state += [*add_own_jobs(1000 + n, 1001 + n, storage="usb") for n in (0, 2, 4)]
+    name = re.search(r'a name such as "(.+)"', list_warnings(call(*state))[-1])[1]
+    answer = call(*state, tool="list_machines", name=name)
+    assert parse_advice(answer) == {"nas-100-2": {"daily": 30}}
