@@ -12,6 +12,7 @@ from ...cluster.nodes.nodes import fetch_nodes_in_maintenance
 from ...cluster.nodes.reboot_impact import (
     CLUSTER_OPTIONS,
     GuestConfigs,
+    probe_ha_freezes_machines,
     probe_ha_ignores_machines,
 )
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, TaskHistory
@@ -74,6 +75,9 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
     machines = [machine for machine in machines if not machine.template]
     if probe_ha_ignores_machines(reader):
         machines = [replace(machine, ha=None) for machine in machines]
+    elif probe_ha_freezes_machines(reader):
+        # A machine that was added to HA since then shows its requested state, such as started.
+        machines = [replace(m, ha="freeze") if m.managed else m for m in machines]
     local = [machine for machine in machines if machine.node == node]
     running = [machine for machine in local if machine.runs and not machine.runs_only_for_backup]
     managed = [m for m in running if m.managed and m.ha not in INACTIVE_HA_STATES]

@@ -222,3 +222,12 @@ def test_a_disarmed_ha_gives_its_running_vms_no_shutdown(list_risks, overrides):
 def test_other_vms_keep_their_time_to_shut_down(list_risks, overrides, limit):
     (risk,) = list_risks(SLOW, *overrides)
     assert f"VM 100 (web) would get {limit} to shut down" in risk
+
+
+@pytest.mark.parametrize("policy", ["conditional", "failover", "migrate"])
+def test_a_disarmed_ha_neither_stops_nor_moves_a_vm_that_was_added_since(ask, policy):
+    state = disarm_ha("freeze"), UNDER_HA, set_policy(policy)
+    advice = " ".join(list_section(ask(*state, tool="list_machines", node="pve1"), "If pve1"))
+    assert "may force off VM 100 (web)" in advice
+    assert "HA will not move or restart VM 100 (web)" in advice
+    assert "shutdown_policy" not in advice
