@@ -94,14 +94,14 @@ def _find_slow_task(history: TaskHistory, machine: Machine, limit: int) -> Task 
     retry_deadline = 0  # a retry measures only the rest of the guest's shutdown
     for task in list_effective_shutdowns(history, machine):
         duration = _compute_duration(task)
+        if task.failed:
+            retry_deadline = task.end_time + limit
         if task.type == "vzreboot" and duration >= min(limit, CONTAINER_REBOOT_TIMEOUT):
             continue  # it includes a start, and perhaps a kill
         if duration >= limit:
             slow_task = task
         elif task.succeeded and task.start_time > retry_deadline:
             slow_task = None
-        if task.failed:
-            retry_deadline = task.end_time + limit
     return slow_task
 
 

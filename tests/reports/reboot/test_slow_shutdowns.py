@@ -104,6 +104,15 @@ NAMED = {
         "3 min",
         "failed after 10 min",
     ),
+    "a quick retry of a container's long, failed reboot": (
+        [
+            add_shutdown(200, "vzshutdown", 9, 200),
+            add_shutdown(100, "vzreboot", 2, 200, status="interrupted by signal"),
+            add_task_at(-2 * DAY + 105, "vzshutdown", 200, seconds=20),
+        ],
+        "3 min",
+        "took 3 min 20 s",
+    ),
     "a container's reboot may have killed it since": (
         [add_shutdown(200, "vzshutdown", 9, 200), add_shutdown(63, "vzreboot", 2, 200)],
         "3 min",
