@@ -1,8 +1,8 @@
 """Point out the busiest machines whose CPU usage has risen in the last month.
 
-The absence of this observation promises nothing, so a failed or late request is no gap. A machine is
-missed if it is locked or under 25% now, has under seven earlier full days, or now runs under 60% of
-the day. The overview of a period omits this check.
+The absence of this observation promises nothing, so a failed or late request is no gap. A machine
+is missed if it is locked or under 25% now, has under seven earlier full days, or now runs under 60%
+of the day. The overview of a period omits this check.
 """
 
 from collections.abc import Iterator
