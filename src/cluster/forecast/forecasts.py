@@ -102,8 +102,10 @@ def fetch_forecasts(
     with_shown_dates = [o if has_shown_date(o) else o._replace(growth=None) for o in with_month]
     neighbours = list_neighbours(with_shown_dates, lambda outlook: outlook.storage)
     forecasts = [
-        _fetch_forecast(reader, outlook, week, nearby)
-        for outlook, week, nearby in zip(with_shown_dates, weeks, neighbours, strict=True)
+        _fetch_forecast(reader, shown, week, nearby, is_growing=outlook.growth is not None)
+        for outlook, shown, week, nearby in zip(
+            with_month, with_shown_dates, weeks, neighbours, strict=True
+        )
     ]
     for peak in fetch_peaks(reader, candidates):
         space = fetch_storages_in_same_space(reader, peak.storage, storages)
@@ -165,9 +167,16 @@ def _fetch_with_month(reader: ClusterReader, storage: Storage, week: History) ->
 
 
 def _fetch_forecast(
-    reader: ClusterReader, outlook: Outlook, week: History, outlooks: list[Outlook]
+    reader: ClusterReader,
+    outlook: Outlook,
+    week: History,
+    outlooks: list[Outlook],
+    is_growing: bool,
 ) -> Forecast:
-    """Judge a storage together with its sharers, and otherwise state its trend."""
+    """Judge a storage together with its sharers, and otherwise state its trend.
+
+    The outlooks have only the dates that the answer shows. `is_growing` also counts a hidden one.
+    """
     storage = outlook.storage
     if not _can_have_date(storage):
         return Forecast(storage)
@@ -177,7 +186,8 @@ def _fetch_forecast(
     if growth and not any(_is_contradicted(growth, member) for member in space):
         return _build_dated_forecast(outlook, growth, space, storages)
     week = select_last_week(week, get_current_measurement(storage, reader.now))
-    if growth and week:  # a withheld date must not become other good news, such as "steady"
+    # A withheld date must not become other good news, such as "steady".
+    if (growth or is_growing) and week:
         return Forecast(_add_trend(storage, "irregular", week))
     if storage.fullness >= TREND_MIN_USAGE_RATIO and _needs_forecast(storage, storages):
         return Forecast(_add_trend(storage, classify_usage_trend(week), week))

@@ -23,6 +23,7 @@ def list_observed(answer):
     ("used", "daily_growth", "ending"),
     [
         (850, 0, "85% full, and its usage was steady in the last week."),
+        (890, 1, "89% full, and its usage is 7.0 GiB higher than a week ago."),
         (870, 2, "87% full, and its usage is 14.0 GiB higher than a week ago."),
     ],
 )
