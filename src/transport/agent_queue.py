@@ -12,31 +12,33 @@ for up to 8 s if the agent's command hangs.
 Known limits:
 
 - A backup or snapshot can begin just after the lock was read.
-- A query can still wait on the node if other requests occupy its workers, such as those of another
-  process, or those that hang on a storage.
+- A query can still wait on the node if slow requests of another kind take its workers just after
+  the lock was read. They can be our own, such as those that wait for a storage or for QEMU.
 """
 
 import math
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
 from functools import partial
 from threading import Event, Lock
-from typing import Any, NamedTuple
+from typing import Any, cast
 
 from ..models import ProxmoxError
 from .endpoint import Endpoint
-from .errors import LockUnknownError, MayBeQuiescedError, build_timeout_error
+from .errors import ConnectionLostError, LockUnknownError, MayBeQuiescedError, build_timeout_error
 from .values import parse_int, parse_rows, parse_text
 from .workers import WorkerPool
 
-MAX_RUNNING_QUERIES = 2  # leaves one of a node's three pvedaemon workers for logins
+MAX_RUNNING_QUERIES = 2  # so that agents never hold all three workers, which also serve logins
 # A worker accepts all waiting connections, and serves them in turn. After this many seconds, it has
 # accepted the previous query, so the next one cannot end up behind that.
 PAUSE_AFTER_QUERY = 0.05
 MAX_LOCK_AGE = 1.0  # seconds since the request for the locks was sent
 LOCK_REUSE_FACTOR = 4  # the locks are reused for this many times the duration of their request
 MAX_LOCK_REQUESTS = 2  # for one query; the first can have waited behind a slow request
+LOCK_TIMEOUT = 4.0  # seconds for each of them, during which the whole queue waits
 QUIESCING_LOCKS = ("backup", "snapshot")
 NOT_REQUESTED = "so its addresses and disk usage are not requested"
 LOCK_IS_UNKNOWN = f"a backup can freeze a guest, and its current lock is unknown, {NOT_REQUESTED}"
@@ -45,23 +47,26 @@ SILENT_AGENT_ERROR = "guest agent is not running"  # after Proxmox has pinged th
 type LocksById = dict[int | None, str | None]
 
 
-class AgentQuery[T](NamedTuple):
+@dataclass(frozen=True)
+class AgentQuery[T]:
     """A query that waits for its turn.
 
     Attributes:
         deadline: The value of time.monotonic() at which the caller stops waiting.
         raise_if_needless: Raises ProxmoxError if the query should no longer be sent.
-        fetch_locks: Requests the locks of the node's VMs.
+        request_locks: Requests the locks of the node's VMs in the background.
         fetch: Sends the query.
         schedule: Calls a function in the background, as a request to the node.
     """
 
     vm_id: int
+    path: str
     deadline: float
     raise_if_needless: Callable[[], None]
-    fetch_locks: Callable[[], LocksById]
+    request_locks: Callable[[], Future[LocksById]]
     fetch: Callable[[], T]
     schedule: Callable[[Callable[[], T]], Future[T]]
+    created: float = field(default_factory=lambda: time.monotonic())
 
     def raise_if_unwanted(self) -> None:
         self.raise_if_needless()
@@ -74,6 +79,8 @@ class AgentQueue:
 
     def __init__(self) -> None:
         self._places = WorkerPool(MAX_RUNNING_QUERIES, idle_timeout=0)
+        self._channels: dict[int, Lock] = {}  # by vm_id
+        self._results: dict[str, tuple[float, object]] = {}  # by path, with their times of arrival
         self._turn = Lock()  # guards the attributes below
         self._previous: list[Future[Any]] = []  # the last query, if there was one
         self._pause_end = -math.inf
@@ -81,8 +88,24 @@ class AgentQueue:
         self._locks_expiry = -math.inf
 
     def send[T](self, query: AgentQuery[T]) -> T:
-        """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe."""
-        return self._places.submit(self._send_in_turn, query).result()
+        """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe.
+
+        An agent serves one client at a time, so a second query to a VM would wait on the node. It
+        waits here instead, and takes the other call's result if that has asked the same.
+        """
+        query.raise_if_needless()
+        with self._channels.setdefault(query.vm_id, Lock()):
+            arrival, result = self._results.get(query.path, (-math.inf, None))
+            if arrival <= query.created:
+                result = self._send_with_retry(query)
+                self._results[query.path] = time.monotonic(), result
+            return cast(T, result)
+
+    def _send_with_retry[T](self, query: AgentQuery[T]) -> T:
+        try:
+            return self._places.submit(self._send_in_turn, query).result()
+        except ConnectionLostError:  # as on a keep-alive connection that Proxmox has just closed
+            return self._places.submit(self._send_in_turn, query).result()
 
     def _send_in_turn[T](self, query: AgentQuery[T]) -> T:
         """Keep a place until Proxmox responds. A caller's timeout frees no worker on the node."""
@@ -110,21 +133,25 @@ class AgentQueue:
         return query.fetch()
 
     def _fetch_current_locks(self, query: AgentQuery[Any]) -> LocksById:
+        """Return no locks at all if they cannot be read in time."""
         if time.monotonic() < self._locks_expiry:
             return self._locks
         for _ in range(MAX_LOCK_REQUESTS):
             query.raise_if_unwanted()
             sent = time.monotonic()
-            try:
-                locks = query.fetch_locks()
-            except ProxmoxError as error:
-                raise LockUnknownError(LOCK_IS_UNKNOWN) from error
+            response = query.request_locks()
+            wait([response], LOCK_TIMEOUT)
             duration = time.monotonic() - sent
+            if response.done() and isinstance(response.exception(), ProxmoxError):
+                return {}
             if duration <= MAX_LOCK_AGE:
-                self._locks = locks
+                self._locks = response.result()
                 self._locks_expiry = sent + min((1 + LOCK_REUSE_FACTOR) * duration, MAX_LOCK_AGE)
-                return locks
-        raise LockUnknownError(LOCK_IS_UNKNOWN)
+                return self._locks
+        # The node is too slow, so the waiting queries would each repeat these requests in vain.
+        self._locks = {}
+        self._locks_expiry = time.monotonic() + MAX_LOCK_AGE
+        return self._locks
 
 
 def parse_locks(vms: object) -> LocksById:

@@ -22,7 +22,6 @@ from .endpoint import Endpoint
 from .errors import (
     NO_SERVER_NAME_ERROR,
     CallCancelledError,
-    ConnectionLostError,
     TokenRejectedByNodeError,
     build_not_proxmox_error,
     build_old_urllib3_error,
@@ -145,14 +144,18 @@ class Api:
         """
         threads = thread_pool or self._threads
         if match := AGENT_PATH.match(endpoint.path):
-            return Request(threads.submit(self._ask_agent, endpoint, int(match[1]), deadline))
+            query = self._build_agent_query(endpoint, int(match[1]), deadline)
+            queue = self._agent_queues.setdefault((self.url, endpoint.node), AgentQueue())
+            return Request(threads.submit(queue.send, query))
         send = partial(self._fetch, endpoint)
         prepare = partial(self.gate.apply_evidence, endpoint.path, pvestatd) if pvestatd else None
         start = partial(self._scheduler.submit, threads, endpoint, send, prepare)
         return self.cache.get_or_send_request(endpoint, self.url, start)
 
-    def _ask_agent[T](self, endpoint: Endpoint[T], vm_id: int, deadline: float) -> T:
-        """Send a query through its node's queue, unless the agent was silent a short while ago."""
+    def _build_agent_query[T](
+        self, endpoint: Endpoint[T], vm_id: int, deadline: float
+    ) -> AgentQuery[T]:
+        """The query is not sent if the agent was silent a short while ago, to any command."""
         silence = build_silence_entry(endpoint)
 
         def raise_if_needless() -> None:
@@ -168,15 +171,15 @@ class Api:
                     self.cache.store(silence, self.url, _copy_error(error))
                 raise
 
-        raise_if_needless()
-        fetch_locks = partial(self._fetch, VM_LOCKS.for_node(endpoint.node))
-        schedule = partial(self._scheduler.submit, self._threads, endpoint)
-        query = AgentQuery[T](vm_id, deadline, raise_if_needless, fetch_locks, fetch, schedule)
-        queue = self._agent_queues.setdefault((self.url, endpoint.node), AgentQueue())
-        try:
-            return queue.send(query)
-        except ConnectionLostError:  # as on a keep-alive connection that Proxmox has just closed
-            return queue.send(query)
+        return AgentQuery[T](
+            vm_id,
+            endpoint.path,
+            deadline,
+            raise_if_needless,
+            request_locks=partial(self.submit, self._fetch, VM_LOCKS.for_node(endpoint.node)),
+            fetch=fetch,
+            schedule=partial(self._scheduler.submit, self._threads, endpoint),
+        )
 
     def _fetch[T](self, endpoint: Endpoint[T]) -> T:
         try:

@@ -2,13 +2,15 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
+from itertools import count, pairwise
+from types import SimpleNamespace
 
 import pytest
 
 from src.app.check import run_check
 from src.client import ProxmoxClient
-from src.transport.agent_queue import LOCK_IS_UNKNOWN
+from src.transport import agent_queue
+from src.transport.agent_queue import LOCK_IS_UNKNOWN, AgentQueue
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import drop_connection
 from tests.support.events import START, add_task_at
@@ -168,6 +170,31 @@ def test_an_unknown_lock_is_a_gap(monkeypatch, fault, lists):
     assert f"Not checked: file systems of VMs on pve1: {LOCK_IS_UNKNOWN}" in notes[-1]
 
 
+def break_lock_requests(monkeypatch, cluster, seconds, times):
+    """Delay the VM lists that follow the call's own, this many times."""
+    look_up, delays = cluster._look_up_get, [0, *[seconds] * times]
+
+    def look_up_late(path):
+        entry, age = look_up(path)
+        return (entry | {"seconds": delays.pop(0)} if path == VM_LIST and delays else entry), age
+
+    monkeypatch.setattr(cluster, "_look_up_get", look_up_late)
+
+
+def test_a_lost_request_for_the_locks_does_not_block_the_queue(monkeypatch):
+    cluster = start(monkeypatch, run_only_vms(3))
+    break_lock_requests(monkeypatch, cluster, 30, times=1)
+    assert all(machine.disk_used for machine in new_client().get_all_machines())
+    assert cluster.clock.now < 5
+
+
+def test_the_waiting_queries_do_not_repeat_requests_that_were_too_slow(monkeypatch):
+    cluster = start(monkeypatch, run_only_vms(10))
+    break_lock_requests(monkeypatch, cluster, 1.1, times=99)
+    assert LOCK_IS_UNKNOWN in str(new_client().get_all_machines().notes)
+    assert len(cluster.requests_to(VM_LIST)) == 3
+
+
 def test_no_query_leaves_after_its_caller_has_given_up(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(10), silence_agents(*range(100, 110)))
     notes = new_client().get_all_machines().notes
@@ -249,6 +276,25 @@ def test_a_lookup_takes_the_next_free_place_beside_a_list(cluster, hold_agents):
         cluster.held.clear()
         assert lookup.result().total == 1
     assert list_asked_ids(cluster)[2] == 200
+
+
+def test_concurrent_calls_share_a_query_and_a_later_call_does_not(cluster, configured):
+    cluster.pve.add_vm(100, "web", status="running")
+    cluster.rows[ADDRESSES] = {"result": [ETHERNET]}
+    cluster.held.add(ADDRESSES)
+    client = ProxmoxClient()
+    with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor() as threads:
+        ticks = count()  # a clock that advances, but never lets a lock get old
+        patch.setattr(agent_queue, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 1e6))
+        send, queries = AgentQueue.send, []
+        patch.setattr(AgentQueue, "send", lambda *args: queries.append(args) or send(*args))
+        calls = [threads.submit(client.get_all_machines) for _ in range(2)]
+        wait_for(lambda: len(queries) == 2)
+        cluster.held.clear()
+        assert all(call.result()[0].addresses for call in calls)
+        assert list_asked_ids(cluster) == [100]
+        client.get_all_machines()
+    assert list_asked_ids(cluster) == [100, 100]
 
 
 def test_a_query_whose_connection_broke_is_repeated_only_without_a_lock(cluster, configured):
