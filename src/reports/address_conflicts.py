@@ -12,8 +12,8 @@ Known limits:
   A guest's interface is matched to a device by its MAC address, which a bridge or a bond inside
   the guest may lack. An address on a tunnel or a VLAN interface inside a guest is not compared.
 - A running machine is compared with the listed ones, and on a cluster of up to 30 guests with the
-  others on its node whose configurations arrive within 3 s. Only a list of up to three compares
-  configured addresses across nodes, and the cloud-init addresses that no VM reports.
+  others on its node. Only a list of up to three compares configured addresses across nodes, and
+  the cloud-init addresses that no VM reports.
 - The stopped machines are also compared with up to 30 other running guests, beginning with those of
   a similar name and size.
 - If that leaves guests out, or their configurations cannot be read, the answer has a gap only for
@@ -21,6 +21,7 @@ Known limits:
 """
 
 from collections.abc import Iterator
+from concurrent.futures import Future
 from functools import partial
 from itertools import chain, combinations, starmap, takewhile
 from typing import NamedTuple
@@ -30,6 +31,7 @@ from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ..cluster.guests.config_search import (
     MAX_CONFIG_LOOKUPS,
     GuestConfigs,
+    fetch_configs_in_pairs,
     fetch_first_optional_configs,
     record_unchecked_guests,
 )
@@ -50,6 +52,8 @@ from .shared_addresses import (
     may_start_at_boot,
 )
 
+CONFLICTS_GAP_LABEL = "address conflicts"
+
 
 class ReportedAddress(NamedTuple):
     """An IP address that a running guest reports, and the network that it is on."""
@@ -61,7 +65,7 @@ class ReportedAddress(NamedTuple):
     is_own: bool  # configured, or the only IPv4 address of the guest's only network device
 
 
-def fetch_address_conflicts(selection: Selection) -> Details:
+def fetch_address_conflicts(neighbours: Future[GuestConfigs], selection: Selection) -> Details:
     """Compare the running machines of a list with details, and warn of starts.
 
     A long list warns only of the starts at boot. The machines must have their addresses.
@@ -73,7 +77,7 @@ def fetch_address_conflicts(selection: Selection) -> Details:
     findings = list(_check_running_machines(running)) if selection.has_few_machines else []
     findings += _check_reported_addresses(selection, running)
     reported_pairs = {*_list_pairs(finding) for finding in findings}
-    for finding in check_running_guests(running + _fetch_neighbours(selection, running)):
+    for finding in check_running_guests(running + neighbours.result()):
         is_listed = any(guest.vm_id in selection.shown_ids for guest in finding.machines)
         if is_listed and not reported_pairs.issuperset(_list_pairs(finding)):
             findings.append(finding)
@@ -89,19 +93,21 @@ def _list_pairs(finding: Finding) -> Iterator[tuple[int, int]]:
     return combinations(sorted(guest.vm_id for guest in finding.machines), 2)
 
 
-def _fetch_neighbours(selection: Selection, running: GuestConfigs) -> GuestConfigs:
-    """Return the unlisted guests that the overview compares with the running ones."""
+def fetch_neighbours(selection: Selection) -> GuestConfigs:
+    """Return the unlisted guests that the overview compares with the listed running ones."""
     guests = [guest for guest in selection.all_machines if not guest.template]
     if len(guests) > MAX_CONFIG_LOOKUPS:
         return []
-    nodes = {machine.node for machine, config in running if any(list_addresses(config))}
+    running = [machine for machine in selection.live if machine.status == "running"]
+    configs = fetch_machines_with_configs(selection.reader, running)
+    nodes = {machine.node for machine, config in configs if any(list_addresses(config))}
     neighbours = [
         guest
         for guest in guests
-        if guest.status == "running" and guest.vm_id not in selection.shown_ids
-        if guest.node in nodes and guest.node not in selection.reader.timeouts
+        if guest.status == "running" and guest.node in nodes
+        if guest.vm_id not in selection.shown_ids
     ]
-    return fetch_first_optional_configs(selection.reader, neighbours)
+    return fetch_configs_in_pairs(selection.reader, neighbours, CONFLICTS_GAP_LABEL)
 
 
 def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:

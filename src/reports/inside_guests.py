@@ -19,7 +19,7 @@ from .boot_orders import describe_boot_orders
 from .file_systems import build_vm_file_systems, check_system_disks
 from .filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .shared_addresses import check_running_guests, find_start_conflicts, may_start_at_boot
-from .vm_visits import Visit, fetch_visits, probe_node_responds
+from .vm_visits import Obstacle, Visit, fetch_visits, probe_node_responds
 
 DETAILS_HINT = (
     "disk usage inside VMs, frozen VMs, boot orders without a disk, and address conflicts within a "
@@ -110,10 +110,12 @@ def _check_addresses(configs: GuestConfigs) -> Iterator[Finding]:
 
 
 def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:
-    """A VM's status shows whether it may be frozen, so without it, that is unknown too."""
+    """A VM's status shows whether it is frozen or has booted, so without it, both are unknown."""
     unknown = [visit for visit in visits if visit.obstacle and not visit.vm.is_off]
     groups = group_by(unknown, lambda visit: (visit.obstacle, visit.has_status))
     for (obstacle, has_status), group in groups.items():
-        subject = "disk usage inside" if has_status else "disk usage and freezes of"
+        subject = "disk usage inside" if has_status else "disk usage, freezes and boot order of"
         names = format_names_or_ids([visit.vm for visit in group])
-        reader.gaps.add(f"{subject} {names}", str(obstacle))
+        is_permanent = obstacle in (Obstacle.NO_REPORT, Obstacle.FORBIDDEN)
+        record = reader.gaps.add_permanent if is_permanent else reader.gaps.add
+        record(f"{subject} {names}", str(obstacle), "")

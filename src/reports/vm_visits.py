@@ -2,6 +2,9 @@
 
 A node's VMs are visited one at a time, so that a silent guest agent occupies only one pvedaemon
 worker. That takes 3 s, so an agent is not asked if it is likely to be silent.
+
+A VM whose QEMU monitor hangs still has the status "running", and is asked, because its agent may
+respond. An agent whose command hangs is not remembered, and takes up to 8 s in each call.
 """
 
 from dataclasses import replace
@@ -39,7 +42,7 @@ class Obstacle(StrEnum):
         "not requested, because the guest agent was silent during the last backup; list_machines "
         "with details=true asks it"
     )
-    NO_TIME = "this call ran out of time; use list_machines with details=true"
+    NO_TIME = "not checked in time; use list_machines with details=true"
 
 
 class Visit(NamedTuple):
@@ -88,7 +91,7 @@ def _fetch_visit(record: BackupRecord, vm: Machine) -> Visit:
         return Visit(vm, Obstacle.NO_STATUS)
     status = reader.fetch(build_live_status_endpoint(vm))
     if isinstance(status, ProxmoxError):
-        return Visit(vm, Obstacle.NO_TIME if is_timeout(status) else Obstacle.NO_STATUS)
+        return Visit(vm, Obstacle.NO_STATUS)
     live = parse_live_status(status, vm)
     vm = replace(vm, status=live.status, uptime=live.uptime)
     vm = replace(vm, runs_only_for_backup=probe_runs_only_for_backup(record.history, vm))

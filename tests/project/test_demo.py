@@ -60,7 +60,7 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert "SMART PASSED, 9% worn, temperature 34 C" in output
     assert "Guests' memory: 44.0 GiB configured for 2 running VMs (16 vCPUs)" in output
     assert "configured with 874.0 GiB, which is 114% of its 770.0 GiB" in output
-    assert "37% of 6.0 TiB used, 3.8 TiB free, usage is " in output
+    assert "38% of 6.0 TiB used, 3.7 TiB free, usage is " in output
     assert re.search(r'Together, the latest good backups of .* "nas" wrote [\d.]+ GiB', output)
     assert 'Notes: "CI runner Start it for a release.' in output
     explained_errors = re.findall(r"(?m)^\(This error is intended: .+\nERROR: ", output)

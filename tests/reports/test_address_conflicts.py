@@ -152,6 +152,7 @@ def list_requests(monkeypatch):
     ],
     ids=["disconnected", "running", "a long list"],
 )
+@pytest.mark.usefixtures("no_guest_searches")
 def test_only_a_stopped_address_causes_a_search(list_requests, copy, arguments, count):
     assert sum(path.endswith("/config") for path in list_requests(*copy, **arguments)) == count
 
@@ -434,7 +435,6 @@ def test_a_tunnels_address_does_not_hide_a_conflict(ask):
 ORIGINAL = *set_original(STATIC), report(200, "10.0.0.53")
 NO_DUPLICATE = {
     "keepalived": set_running_pair(STATIC.replace(".53", ".51"), STATIC.replace(".53", ".52")),
-    "reported by only one": (*set_running_pair(), report(204, "10.0.0.54")),
     "a silent agent": (*ORIGINAL, *CLOUD_INIT_VM, silence_guest_agent(100)),
     "another VLAN": set_running_pair(copy=f"{STATIC},tag=20"),
     "another bridge": set_running_pair(copy=STATIC.replace("vmbr0", "vmbr1")),
@@ -490,6 +490,13 @@ NO_DUPLICATE = {
         *set_reporting_vm(102, "fd00::53"),
     ),
 }
+
+
+def test_an_address_that_only_one_container_reports_is_only_said_to_be_configured(ask):
+    state = *set_running_pair(), report(204, "10.0.0.54")
+    text = ask(*state, tool="list_machines", details=True).text
+    assert "each is configured with IP address 10.0.0.53" in text
+    assert "each reports" not in text
 
 
 @pytest.mark.parametrize("state", NO_DUPLICATE)

@@ -27,6 +27,7 @@ CONFIG = f"{VM_LIST}/100/config?current=1"
 ADVICE = "At 100%, the guest's writes fail. Check inside the guest what uses the space."
 MAY_BE_INTENDED = "Unless that is intended, as on a recorder, check what uses the space."
 SILENT_AGENT = "INFO: skipping guest filesystem freeze - agent configured but not running?"
+UNVISITED = "disk usage, freezes and boot order of"
 BALLOON = {"total_mem": 487251968, "last_update": NOW}
 
 
@@ -158,7 +159,7 @@ def test_a_backups_silence_does_not_always_count(ask, backups):
 def test_a_vm_whose_status_fails_does_not_end_the_visits(ask):
     failure = set_response(f"{VM_LIST}/101/status/current", None, 500)
     assert list_unknown(ask(run_only_vms(3), failure)) == [
-        f"disk usage and freezes of VM 101 (vm101): {Obstacle.NO_STATUS}"
+        f"{UNVISITED} VM 101 (vm101): {Obstacle.NO_STATUS}"
     ]
 
 
@@ -188,7 +189,7 @@ def list_visits(cluster):
 def test_silent_agents_end_the_visits_in_time_and_are_remembered(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(5), silence_agents(100, 101, 102))
     client = new_client()
-    late = f"disk usage and freezes of VM 103 (vm103), VM 104 (vm104): {Obstacle.NO_TIME}"
+    late = f"{UNVISITED} VM 103 (vm103), VM 104 (vm104): {Obstacle.NO_TIME}"
     assert late in client.get_overview(details=True).not_seen
     assert cluster.clock.now < 10
     assert all(first.answered <= second.sent for first, second in pairwise(list_visits(cluster)))
@@ -206,7 +207,9 @@ def test_no_figure_is_cached(monkeypatch):
 
 def test_a_timeout_ends_the_visits_on_its_node(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(3), delay_response(STATUS, 60))
-    new_client().get_overview(details=True)
+    not_seen = new_client().get_overview(details=True).not_seen
+    assert f"{UNVISITED} VM 100 (vm100): {Obstacle.NO_STATUS}" in not_seen
+    assert f"{UNVISITED} VM 101 (vm101), VM 102 (vm102): {Obstacle.NO_TIME}" in not_seen
     assert [visit.path for visit in list_visits(cluster)] == [STATUS]
     assert cluster.clock.now < 6
 
@@ -296,6 +299,12 @@ def test_the_details_have_the_overviews_warning(ask, state, name):
         notes = ask(*state, tool="list_machines", **arguments).data["notes"]
         assert list_conflicts(notes) == warnings
     assert not list_conflicts(ask(*state, tool="list_machines", name="103").data["notes"])
+
+
+def test_a_lookup_says_if_it_could_not_compare_a_neighbour(ask):
+    failure = set_response(f"{VM_LIST}/112/config?current=1", None, 500, "got timeout")
+    answer = ask(*SHARED_MAC, failure, tool="list_machines", name="100")
+    assert "Not checked: machine configurations on pve1" in " ".join(answer.data["notes"])
 
 
 def test_a_list_does_not_repeat_a_conflict_that_it_reports(ask):

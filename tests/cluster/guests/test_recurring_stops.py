@@ -74,6 +74,7 @@ def test_other_restarts_are_no_problem(ask, state):
     assert not list_problems_of_vm(ask(*restart_at(times), *overrides))
 
 
+@pytest.mark.usefixtures("no_guest_searches")
 def test_a_machine_that_tasks_stop_costs_no_request(monkeypatch):
     scenario = infrastructure_scenario("", *restart_at(DAILY), *shut_down_daily())
     _, replay = run_scenario(scenario, monkeypatch)

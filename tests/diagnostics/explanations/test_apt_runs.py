@@ -354,6 +354,7 @@ def test_an_older_cluster_gets_a_gap_and_no_request(ask, monkeypatch, call):
     assert not [url for url in urls if "/apt/history" in url]
 
 
+@pytest.mark.usefixtures("no_guest_searches")
 def test_the_gap_of_an_older_node_follows_the_calls_other_gaps(ask):
     failure = set_response("/nodes/pve1/apt/versions", None, 500, "got timeout")
     first, second, *_ = ask(set_versions(OLDER, OLDER, OLDER), failure).data["not_seen"]

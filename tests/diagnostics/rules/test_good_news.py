@@ -2,6 +2,7 @@
 
 import pytest
 
+from src.reports.inside_guests import NEVER_SEEN
 from tests.support.faults import DEFAULT_CERT, PVE3_OFFLINE, set_node_certificate
 from tests.support.overrides import (
     apply_to_all_nodes,
@@ -59,7 +60,7 @@ def test_each_healthy_feature_is_reported_in_one_line(monkeypatch):
 
 def test_the_heading_of_good_news_gives_no_verdict(ask):
     sections = ask(HEALTHY_ZFS_POOLS).text.split("\n\n")
-    (section,) = (section for section in sections if "ZFS pools" in section)
+    (section,) = (section for section in sections if "ZFS pools" in section.replace(NEVER_SEEN, ""))
     assert section.startswith("Other checks\n")
 
 

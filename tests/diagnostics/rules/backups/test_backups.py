@@ -508,6 +508,7 @@ def test_list_infrastructure_reports_the_state_of_backups(
     ],
     ids=["a volume", "a whole disk", "no size", "the request fails"],
 )
+@pytest.mark.usefixtures("no_guest_searches")
 def test_an_excluded_disk_has_its_size_if_that_is_known(monkeypatch, response, label):
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]

@@ -221,6 +221,7 @@ def test_disks_that_share_only_their_wwn_are_told_apart(ask):
     assert 'This may concern storage "local"' in find_disk_problem(ask(*state, **OTHER_VM))
 
 
+@pytest.mark.usefixtures("no_guest_searches")
 def test_configurations_are_read_only_on_the_node_of_a_failing_disk(monkeypatch):
     def collect_configs(disks):
         _, replay = run_scenario(infrastructure_scenario("", disks), monkeypatch)

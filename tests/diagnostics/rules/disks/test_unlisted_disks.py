@@ -532,6 +532,7 @@ def test_a_cached_list_is_a_check_unless_its_confirmation_fails(monkeypatch, lis
 
 @in_cluster_wide_lists
 @pytest.mark.parametrize("volume", ["/dev/sdb", "/srv/films", "local:100/vm-100-disk-0.qcow2"])
+@pytest.mark.usefixtures("no_guest_searches")
 def test_the_configuration_of_a_vm_in_a_job_is_read_only_if_the_job_shows_a_device(
     ask, monkeypatch, tool, volume
 ):

@@ -211,6 +211,7 @@ def select_configs(paths):
     return {path for path in paths if path.endswith("/config?current=1")}
 
 
+@pytest.mark.usefixtures("no_guest_searches")
 def test_a_cluster_without_ha_gets_no_request(monkeypatch):
     _, paths = list_paths(monkeypatch, *NO_OTHER_HA)
     assert RULES not in paths
@@ -221,6 +222,7 @@ def test_a_single_node_gets_no_request_for_the_rules(monkeypatch):
     assert RULES not in list_paths(monkeypatch, UNDER_HA, keep_only_pve1)[1]
 
 
+@pytest.mark.usefixtures("no_guest_searches")
 def test_a_guest_that_a_rule_ties_to_its_node_needs_no_configuration(monkeypatch):
     _, paths = list_paths(monkeypatch, *NO_OTHER_HA, UNDER_HA, allow("pve1", strict=1))
     assert not select_configs(paths)

@@ -134,6 +134,7 @@ QUIET_ROWS = {
 
 
 @pytest.mark.parametrize("state", QUIET_ROWS)
+@pytest.mark.usefixtures("no_guest_searches")
 def test_a_sound_bridge_is_quiet_and_costs_no_configuration(ask, monkeypatch, state):
     urls = record_requests(monkeypatch)
     assert not ask(set_rows(*QUIET_ROWS[state]), connect()).data["attention"]
