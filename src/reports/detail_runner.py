@@ -115,7 +115,8 @@ def fetch_details(selection: Selection) -> Details:
     if selection.is_detailed:
         with_addresses = selection.with_details(details)
         details.merge(run_fetcher(fetch_boot_order_note, with_addresses))
-        # The searches come after the rules, whose requests they could otherwise crowd out.
+        # Unlike `fetch_neighbours`, these searches send many requests at once, which could crowd
+        # out those of the rules.
         fetch_conflicts = partial(fetch_address_conflicts, neighbours)
         details.merge(run_fetcher(fetch_conflicts, with_addresses, CONFLICTS_GAP_LABEL))
     if selection.has_reboot_advice:
