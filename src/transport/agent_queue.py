@@ -86,6 +86,7 @@ class AgentQueue:
         self._pause_end = -math.inf
         self._locks: LocksById = {}
         self._locks_expiry = -math.inf
+        self._were_locks_late = False  # for the last query that requested them
 
     def send[T](self, query: AgentQuery[T]) -> T:
         """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe.
@@ -97,9 +98,20 @@ class AgentQueue:
         with self._channels.setdefault(query.vm_id, Lock()):
             arrival, result = self._results.get(query.path, (-math.inf, None))
             if arrival <= query.created:
-                result = self._send_with_retry(query)
+                result = self._fetch_result(query)
                 self._results[query.path] = time.monotonic(), result
-            return cast(T, result)
+        if isinstance(result, ProxmoxError):
+            raise result
+        return cast(T, result)
+
+    def _fetch_result[T](self, query: AgentQuery[T]) -> T | ProxmoxError:
+        """Return Proxmox's error about the agent, because it holds for other calls too."""
+        try:
+            return self._send_with_retry(query)
+        except ProxmoxError as error:
+            if error.status != 500:  # such as this call's own deadline or cancellation
+                raise
+            return error
 
     def _send_with_retry[T](self, query: AgentQuery[T]) -> T:
         try:
@@ -145,13 +157,15 @@ class AgentQueue:
             if response.done() and isinstance(response.exception(), ProxmoxError):
                 return {}
             if duration <= MAX_LOCK_AGE:
+                self._were_locks_late = False
                 self._locks = response.result()
                 self._locks_expiry = sent + min((1 + LOCK_REUSE_FACTOR) * duration, MAX_LOCK_AGE)
                 return self._locks
-        # The node is too slow, so the waiting queries would each repeat these requests in vain.
-        self._locks = {}
-        self._locks_expiry = time.monotonic() + MAX_LOCK_AGE
-        return self._locks
+        if self._were_locks_late:  # the node stays slow, so the waiting queries would try in vain
+            self._locks = {}
+            self._locks_expiry = time.monotonic() + MAX_LOCK_AGE
+        self._were_locks_late = True
+        return {}
 
 
 def parse_locks(vms: object) -> LocksById:

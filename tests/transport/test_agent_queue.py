@@ -192,7 +192,13 @@ def test_the_waiting_queries_do_not_repeat_requests_that_were_too_slow(monkeypat
     cluster = start(monkeypatch, run_only_vms(10))
     break_lock_requests(monkeypatch, cluster, 1.1, times=99)
     assert LOCK_IS_UNKNOWN in str(new_client().get_all_machines().notes)
-    assert len(cluster.requests_to(VM_LIST)) == 3
+    assert len(cluster.requests_to(VM_LIST)) == 5
+
+
+def test_two_slow_requests_for_the_locks_cost_only_one_query(monkeypatch):
+    cluster = start(monkeypatch, run_only_vms(10))
+    break_lock_requests(monkeypatch, cluster, 1.1, times=2)
+    assert sum(bool(machine.disk_used) for machine in new_client().get_all_machines()) == 9
 
 
 def test_no_query_leaves_after_its_caller_has_given_up(monkeypatch):
@@ -278,9 +284,11 @@ def test_a_lookup_takes_the_next_free_place_beside_a_list(cluster, hold_agents):
     assert list_asked_ids(cluster)[2] == 200
 
 
-def test_concurrent_calls_share_a_query_and_a_later_call_does_not(cluster, configured):
+@pytest.mark.parametrize("has_agent", [True, False])
+def test_concurrent_calls_share_a_query_and_a_later_call_does_not(cluster, configured, has_agent):
     cluster.pve.add_vm(100, "web", status="running")
-    cluster.rows[ADDRESSES] = {"result": [ETHERNET]}
+    if has_agent:
+        cluster.rows[ADDRESSES] = {"result": [ETHERNET]}
     cluster.held.add(ADDRESSES)
     client = ProxmoxClient()
     with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor() as threads:
@@ -291,7 +299,7 @@ def test_concurrent_calls_share_a_query_and_a_later_call_does_not(cluster, confi
         calls = [threads.submit(client.get_all_machines) for _ in range(2)]
         wait_for(lambda: len(queries) == 2)
         cluster.held.clear()
-        assert all(call.result()[0].addresses for call in calls)
+        assert [bool(call.result()[0].addresses) for call in calls] == [has_agent] * 2
         assert list_asked_ids(cluster) == [100]
         client.get_all_machines()
     assert list_asked_ids(cluster) == [100, 100]
