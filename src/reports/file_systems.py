@@ -32,11 +32,12 @@ from ..models import FULL, FileSystem, Machine, ProxmoxError
 from ..text.formatting import format_bytes, format_percent, group_by, inflect, join_truncated
 from ..text.names import describe_shared_problem, format_names_or_ids
 from ..text.sanitize import quote
-from ..transport.errors import LockUnknownError, is_unanswered
+from ..transport.errors import LockUnknownError, MayBeQuiescedError, is_unanswered
 from ..transport.reader import ClusterReader
 from .selection import Details, Selection
 
 FILE_SYSTEMS_GAP_LABEL = "file systems of VMs"
+MAY_BE_LOCKED = "not requested, because a backup or snapshot may have locked a VM"
 ROOT_MOUNTPOINTS = ("/", "C:\\")
 HOME_ASSISTANT_MOUNTPOINT = "/mnt/data"  # its root is a read-only image
 MAY_BE_INTENDED = "Unless that is intended, as on a recorder, check what uses the space."
@@ -87,7 +88,7 @@ class VmFileSystems(NamedTuple):
 def build_vm_file_systems(
     vm: Machine, listed: list[FileSystem], config: GuestConfig | None
 ) -> VmFileSystems:
-    """The root is the first of the full file systems, because a long list is cut off."""
+    """Select the nearly full file systems. The root is first, because a long list is cut off."""
     full = [file_system for file_system in listed if file_system.fullness >= FULL]
     full.sort(key=lambda fs: (fs.mountpoint not in ROOT_MOUNTPOINTS, -fs.fullness))
     return VmFileSystems(vm, listed, full, config)
@@ -96,7 +97,7 @@ def build_vm_file_systems(
 def fetch_file_system_details(
     reader: ClusterReader, vms: list[Machine], addresses: AddressResponses
 ) -> Details:
-    """Fetch the file systems of the VMs whose guest agents have just told their addresses."""
+    """Fetch the file systems of the VMs whose guest agents have responded to an address query."""
     asked = [vm for vm in vms if has_answered(addresses[vm.vm_id])]
     responses = fetch_file_systems(reader, asked)
     configs = fetch_configs(reader, asked)
@@ -105,8 +106,8 @@ def fetch_file_system_details(
         response = responses.get(vm.vm_id, addresses[vm.vm_id])
         if isinstance(response, list) and response:
             guests.append(build_vm_file_systems(vm, response, configs.get(vm.vm_id)))
-        elif isinstance(response, ProxmoxError) and (vm.vm_id in responses or _is_late(response)):
-            reader.gaps.add(FILE_SYSTEMS_GAP_LABEL, response, vm.node)
+        elif isinstance(response, ProxmoxError):
+            _record_gap(reader, vm, response, has_agent_answered=vm.vm_id in responses)
     details = Details()
     for guest in guests:
         _record_usage(details, guest)
@@ -140,9 +141,14 @@ def _check_all_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
     yield from _check_growable_file_systems([guest for guest in guests if guest.growable])
 
 
-def _is_late(error: ProxmoxError) -> bool:
-    """Whether a query has failed for a reason that says nothing about the VM."""
-    return is_unanswered(error) or isinstance(error, LockUnknownError)
+def _record_gap(
+    reader: ClusterReader, vm: Machine, error: ProxmoxError, has_agent_answered: bool
+) -> None:
+    """Record unknown disk usage, unless the note on the VM's missing address explains it."""
+    if has_agent_answered or is_unanswered(error) or isinstance(error, LockUnknownError):
+        # This error's own text also covers the addresses, which the answer may have.
+        reason = MAY_BE_LOCKED if isinstance(error, MayBeQuiescedError) else error
+        reader.gaps.add(FILE_SYSTEMS_GAP_LABEL, reason, vm.node)
 
 
 def _record_usage(details: Details, guest: VmFileSystems) -> None:

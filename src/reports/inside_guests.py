@@ -43,7 +43,7 @@ SKIPPED = GuestChecks([], DETAILS_HINT)
 
 
 def fetch_guest_checks(context: RuleContext) -> GuestChecks:
-    """Call this after the rules, whose backup logs it reads again without new requests."""
+    """Run the checks if possible. Call this after the rules, whose backup logs it reuses."""
     with record_errors_as_unchecked(context.reader, "the checks inside guests"):
         if context.reader.timeouts:
             return SKIPPED
@@ -110,7 +110,7 @@ def _check_addresses(configs: GuestConfigs) -> Iterator[Finding]:
 
 
 def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:
-    """A VM's status shows whether it is frozen or has booted, so without it, both are unknown."""
+    """Record the VMs with unknown disk usage. One without a status has missed every check."""
     unknown = [visit for visit in visits if visit.obstacle and not visit.vm.is_off]
     groups = group_by(unknown, lambda visit: (visit.obstacle, visit.has_status))
     for (obstacle, has_status), group in groups.items():

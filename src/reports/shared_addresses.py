@@ -50,7 +50,7 @@ def may_start_at_boot(machine: Machine) -> bool:
 
 
 def check_running_guests(running: GuestConfigs) -> Iterator[Finding]:
-    """Warn once of each set of guests that are configured with an address on one node and network.
+    """Report the guests that share a configured address on one node and network.
 
     A VM's IP address does not count, because a clone keeps cloud-init settings that it may not use.
     Bridges of one name on different nodes can be separate networks.

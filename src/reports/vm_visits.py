@@ -37,7 +37,7 @@ class Obstacle(StrEnum):
     MAY_BE_QUIESCED = (
         "not requested, because a backup, snapshot, clone or replication may freeze the guest"
     )
-    NO_STATUS = "the current status could not be read"
+    FAILED_REQUEST = "a request to the node failed or was late"
     SILENT_IN_BACKUP = (
         "not requested, because the guest agent was silent during the last backup; list_machines "
         "with details=true asks it"
@@ -88,10 +88,10 @@ def _fetch_visit(record: BackupRecord, vm: Machine) -> Visit:
     if reader.elapsed > LAST_VISIT_START or vm.node in reader.timeouts:
         return Visit(vm, Obstacle.NO_TIME)
     if not probe_node_responds(reader, vm.node):
-        return Visit(vm, Obstacle.NO_STATUS)
+        return Visit(vm, Obstacle.FAILED_REQUEST)
     status = reader.fetch(build_live_status_endpoint(vm))
     if isinstance(status, ProxmoxError):
-        return Visit(vm, Obstacle.NO_STATUS)
+        return Visit(vm, Obstacle.FAILED_REQUEST)
     live = parse_live_status(status, vm)
     vm = replace(vm, status=live.status, uptime=live.uptime)
     vm = replace(vm, runs_only_for_backup=probe_runs_only_for_backup(record.history, vm))
@@ -120,7 +120,7 @@ def _choose_obstacle(error: ProxmoxError) -> Obstacle:
     if is_timeout(error):
         return Obstacle.NO_TIME
     if is_unanswered(error) or isinstance(error, LockUnknownError):
-        return Obstacle.NO_STATUS
+        return Obstacle.FAILED_REQUEST
     if isinstance(error, MayBeQuiescedError):
         return Obstacle.MAY_BE_QUIESCED
     return Obstacle.FORBIDDEN if error.status == 403 else Obstacle.NO_REPORT

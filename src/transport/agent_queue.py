@@ -41,7 +41,7 @@ MAX_LOCK_REQUESTS = 2  # for one query; the first can have waited behind a slow 
 LOCK_TIMEOUT = 4.0  # seconds for each of them, during which the whole queue waits
 QUIESCING_LOCKS = ("backup", "snapshot")
 NOT_REQUESTED = "so its addresses and disk usage are not requested"
-LOCK_IS_UNKNOWN = f"a backup can freeze a guest, and its current lock is unknown, {NOT_REQUESTED}"
+LOCK_IS_UNKNOWN = f"it is unknown whether a backup has locked the guest, {NOT_REQUESTED}"
 SILENT_AGENT_ERROR = "guest agent is not running"  # after Proxmox has pinged the agent for 3 s
 
 type LocksById = dict[int | None, str | None]
@@ -86,7 +86,7 @@ class AgentQueue:
         self._pause_end = -math.inf
         self._locks: LocksById = {}
         self._locks_expiry = -math.inf
-        self._were_locks_late = False  # for the last query that requested them
+        self._last_late = -math.inf  # when a query last gave up on the locks
 
     def send[T](self, query: AgentQuery[T]) -> T:
         """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe.
@@ -105,7 +105,7 @@ class AgentQueue:
         return cast(T, result)
 
     def _fetch_result[T](self, query: AgentQuery[T]) -> T | ProxmoxError:
-        """Return Proxmox's error about the agent, because it holds for other calls too."""
+        """Return the response, or Proxmox's error about the agent. Other calls can share both."""
         try:
             return self._send_with_retry(query)
         except ProxmoxError as error:
@@ -145,9 +145,10 @@ class AgentQueue:
         return query.fetch()
 
     def _fetch_current_locks(self, query: AgentQuery[Any]) -> LocksById:
-        """Return no locks at all if they cannot be read in time."""
+        """Return the VMs' locks by vm_id, or {} if they cannot be read in time."""
         if time.monotonic() < self._locks_expiry:
             return self._locks
+        follows_late_query = time.monotonic() < self._last_late + MAX_LOCK_AGE
         for _ in range(MAX_LOCK_REQUESTS):
             query.raise_if_unwanted()
             sent = time.monotonic()
@@ -157,14 +158,13 @@ class AgentQueue:
             if response.done() and isinstance(response.exception(), ProxmoxError):
                 return {}
             if duration <= MAX_LOCK_AGE:
-                self._were_locks_late = False
                 self._locks = response.result()
                 self._locks_expiry = sent + min((1 + LOCK_REUSE_FACTOR) * duration, MAX_LOCK_AGE)
                 return self._locks
-        if self._were_locks_late:  # the node stays slow, so the waiting queries would try in vain
+        if follows_late_query:  # the node stays slow, so the waiting queries would try in vain
             self._locks = {}
             self._locks_expiry = time.monotonic() + MAX_LOCK_AGE
-        self._were_locks_late = True
+        self._last_late = time.monotonic()
         return {}
 
 

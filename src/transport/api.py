@@ -155,7 +155,7 @@ class Api:
     def _build_agent_query[T](
         self, endpoint: Endpoint[T], vm_id: int, deadline: float
     ) -> AgentQuery[T]:
-        """The query is not sent if the agent was silent a short while ago, to any command."""
+        """Return a query that is skipped if the agent was recently silent, to any command."""
         silence = build_silence_entry(endpoint)
 
         def raise_if_needless() -> None:

@@ -129,7 +129,7 @@ UNKNOWN_USAGE = {  # the state, the reason, and whether the agent is asked
     ),
     "locked": (set_machine("qemu/100", lock="backup"), Obstacle.MAY_BE_QUIESCED, False),
     "cloned": (add_task_at(0, "qmclone", 100, status=None), Obstacle.MAY_BE_QUIESCED, False),
-    "lock unknown": (delay_response(VM_LIST, 1.1), Obstacle.NO_STATUS, False),
+    "lock unknown": (delay_response(VM_LIST, 1.1), Obstacle.FAILED_REQUEST, False),
     "silent in a backup": (add_last_backup(SILENT_AGENT), Obstacle.SILENT_IN_BACKUP, False),
     "late": (delay_response(FSINFO, 60), Obstacle.NO_TIME, True),
 }
@@ -159,7 +159,7 @@ def test_a_backups_silence_does_not_always_count(ask, backups):
 def test_a_vm_whose_status_fails_does_not_end_the_visits(ask):
     failure = set_response(f"{VM_LIST}/101/status/current", None, 500)
     assert list_unknown(ask(run_only_vms(3), failure)) == [
-        f"{UNVISITED} VM 101 (vm101): {Obstacle.NO_STATUS}"
+        f"{UNVISITED} VM 101 (vm101): {Obstacle.FAILED_REQUEST}"
     ]
 
 
@@ -208,7 +208,7 @@ def test_no_figure_is_cached(monkeypatch):
 def test_a_timeout_ends_the_visits_on_its_node(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(3), delay_response(STATUS, 60))
     not_seen = new_client().get_overview(details=True).not_seen
-    assert f"{UNVISITED} VM 100 (vm100): {Obstacle.NO_STATUS}" in not_seen
+    assert f"{UNVISITED} VM 100 (vm100): {Obstacle.FAILED_REQUEST}" in not_seen
     assert f"{UNVISITED} VM 101 (vm101), VM 102 (vm102): {Obstacle.NO_TIME}" in not_seen
     assert [visit.path for visit in list_visits(cluster)] == [STATUS]
     assert cluster.clock.now < 6

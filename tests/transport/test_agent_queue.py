@@ -9,6 +9,7 @@ import pytest
 
 from src.app.check import run_check
 from src.client import ProxmoxClient
+from src.reports.file_systems import MAY_BE_LOCKED
 from src.transport import agent_queue
 from src.transport.agent_queue import LOCK_IS_UNKNOWN, AgentQueue
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -120,7 +121,8 @@ def test_the_lock_is_read_again_for_the_file_systems(monkeypatch):
     result = new_client().get_all_machines(name="100")
     assert result.machines[0].addresses
     assert not cluster.requests_to(FILE_SYSTEMS)
-    assert f"Not checked: file systems of VMs on pve1: {LOCKED}" in result.notes[-1]
+    assert f"Not checked: file systems of VMs on pve1: {MAY_BE_LOCKED}" in result.notes[-1]
+    assert "addresses" not in " ".join(result.notes)
 
 
 def test_two_queries_run_at_once_and_never_leave_together(monkeypatch):
@@ -167,7 +169,7 @@ def test_an_unknown_lock_is_a_gap(monkeypatch, fault, lists):
     assert not cluster.queries
     assert len(cluster.requests_to(VM_LIST)) == lists
     assert f"No IP address is known for VM 100 (web): {LOCK_IS_UNKNOWN}." in notes
-    assert f"Not checked: file systems of VMs on pve1: {LOCK_IS_UNKNOWN}" in notes[-1]
+    assert f"Not checked: file systems of VMs on pve1: {MAY_BE_LOCKED}" in notes[-1]
 
 
 def break_lock_requests(monkeypatch, cluster, seconds, times):
@@ -199,6 +201,16 @@ def test_two_slow_requests_for_the_locks_cost_only_one_query(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(10))
     break_lock_requests(monkeypatch, cluster, 1.1, times=2)
     assert sum(bool(machine.disk_used) for machine in new_client().get_all_machines()) == 9
+
+
+def test_an_earlier_calls_slow_requests_for_the_locks_cost_no_further_query(monkeypatch):
+    cluster = start(monkeypatch, run_only_vms(10))
+    client = new_client()
+    break_lock_requests(monkeypatch, cluster, 1.1, times=2)
+    assert not client.get_all_machines(name="100")[0].addresses
+    cluster.clock.sleep(60)
+    break_lock_requests(monkeypatch, cluster, 1.1, times=2)
+    assert sum(bool(machine.disk_used) for machine in client.get_all_machines()) == 9
 
 
 def test_no_query_leaves_after_its_caller_has_given_up(monkeypatch):

@@ -91,7 +91,7 @@ def build_addresses_endpoint(
 def _build_query[T](
     vm: Machine, command: str, parse: Callable[[object], T], timeout: float | None = None
 ) -> Endpoint[T]:
-    """That a guest agent is silent is remembered, except for a VM that has just started."""
+    """Return a query's endpoint. A silent agent is remembered, unless the VM has just started."""
     return Endpoint(
         f"{vm.path}/agent/{command}",
         NO_GAP,  # many guests have no agent
