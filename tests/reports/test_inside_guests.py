@@ -167,6 +167,11 @@ def test_a_vm_that_has_just_stopped_is_not_named(ask):
     assert not list_unknown(ask(run_only_vms(1), change_status(status="stopped", qmpstatus=None)))
 
 
+def test_a_vm_that_a_backup_has_just_started_is_not_named(ask):
+    backup = set_machine("qemu/100", lock="backup"), add_task_at(0, "vzdump", 100, status=None)
+    assert not list_unknown(ask(run_only_vms(1), *backup, change_status(qmpstatus="prelaunch")))
+
+
 def test_a_stopped_vm_in_its_backup_is_not_named(monkeypatch):
     answer = replay_state(monkeypatch, "vm-backups/during-stopped", 0)
     machines = replay_state(monkeypatch, "vm-backups/during-stopped", 0, tool="list_machines").data
@@ -195,6 +200,35 @@ def test_silent_agents_end_the_visits_in_time_and_are_remembered(monkeypatch):
     assert all(first.answered <= second.sent for first, second in pairwise(list_visits(cluster)))
     assert Obstacle.NO_TIME not in str(client.get_overview(details=True).not_seen)
     assert cluster.clock.now < 11
+
+
+def test_a_vm_that_has_just_been_restarted_is_asked_again(monkeypatch):
+    cluster = start(monkeypatch, run_only_vms(1), silence_agents(100))
+    client = new_client()
+    assert not client.get_overview(details=True).attention
+    cluster.change_to(healthy_recording(run_only_vms(1), FULL_ROOT, change_status(uptime=20)))
+    assert client.get_overview(details=True).attention
+
+
+def test_no_agent_is_asked_at_the_calls_deadline(monkeypatch):
+    slow_status = delay_response(f"{VM_LIST}/102/status/current", 3.5)
+    cluster = start(monkeypatch, run_only_vms(3), silence_agents(100, 101), slow_status)
+    not_seen = new_client().get_overview(details=True).not_seen
+    assert f"disk usage inside VM 102 (vm102): {Obstacle.NO_TIME}" in not_seen
+    assert not cluster.requests_to(f"{VM_LIST}/102/agent/get-fsinfo")
+
+
+def test_the_guests_of_an_unreachable_node_are_named_without_a_request(monkeypatch):
+    cluster = start(monkeypatch, set_response("/nodes/pve2/status", None, 595, "No route to host"))
+    not_seen = new_client().get_overview(details=True).not_seen
+    assert f"{UNVISITED} VM 300 (db): {Obstacle.FAILED_REQUEST}" in not_seen
+    assert not [exchange for exchange in cluster.exchanges if "/qemu/300/" in exchange.path]
+
+
+def test_vms_without_agents_follow_the_calls_failures(ask):
+    not_seen = ask(set_response("/nodes/pve1/services", None, 500, "got timeout")).data["not_seen"]
+    assert not_seen[0].startswith("services")
+    assert not_seen[1].endswith(Obstacle.NO_REPORT)
 
 
 def test_no_figure_is_cached(monkeypatch):
@@ -259,6 +293,11 @@ def test_a_network_boot_is_quiet_if_it_has_booted_or_may_have(ask, state):
     assert ask(run_only_vms(1), NETWORK_BOOT, *state).data["attention"] == []
 
 
+def test_a_vm_that_has_just_stopped_gets_no_notice_on_its_boot_order(ask):
+    stopped = change_status(status="stopped", qmpstatus=None)
+    assert ask(run_only_vms(1), NETWORK_BOOT, stopped).data["attention"] == []
+
+
 MAC = "BC:24:11:00:00:01"
 CT_NETWORK = "name=eth0,bridge=vmbr0,ip=192.168.20.23/24"
 VM_NETWORK = f"virtio={MAC},bridge=vmbr0"
@@ -299,6 +338,20 @@ def test_the_details_have_the_overviews_warning(ask, state, name):
         notes = ask(*state, tool="list_machines", **arguments).data["notes"]
         assert list_conflicts(notes) == warnings
     assert not list_conflicts(ask(*state, tool="list_machines", name="103").data["notes"])
+
+
+def test_a_lookup_omits_the_conflict_of_two_neighbours(ask):
+    state = *SHARED_MAC, configure("lxc/200", net0=CT_NETWORK)
+    assert not list_conflicts(ask(*state, tool="list_machines", name="200").data["notes"])
+
+
+@pytest.mark.parametrize(
+    ("cluster", "ids"), [([], {100, 103, 112, 200}), ([run_only_vms(31)], {100})], ids=["21", "31"]
+)
+def test_a_lookup_reads_only_its_nodes_guests_on_a_small_cluster(ask, monkeypatch, cluster, ids):
+    urls = record_requests(monkeypatch)
+    ask(*cluster, SHARED_MAC[0], tool="list_machines", name="100")
+    assert {int(url.split("/")[-2]) for url in urls if url.endswith("config?current=1")} == ids
 
 
 def test_a_lookup_says_if_it_could_not_compare_a_neighbour(ask):

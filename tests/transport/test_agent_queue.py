@@ -1,9 +1,12 @@
 """Test that a query to a guest agent leaves only just after its VM was seen without a lock."""
 
+import math
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import count, pairwise
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,7 +14,8 @@ from src.app.check import run_check
 from src.client import ProxmoxClient
 from src.reports.file_systems import MAY_BE_LOCKED
 from src.transport import agent_queue
-from src.transport.agent_queue import LOCK_IS_UNKNOWN, AgentQueue
+from src.transport.agent_queue import LOCK_IS_UNKNOWN, AgentQuery, AgentQueue
+from src.transport.errors import CallCancelledError
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import drop_connection
 from tests.support.events import START, add_task_at
@@ -60,6 +64,12 @@ def start(monkeypatch, *overrides, **options):
     cluster = LockingCluster(healthy_recording(*overrides), **options)
     cluster.start(monkeypatch)
     return cluster
+
+
+def use_ticking_clock(patch):
+    """Give the queue a clock that advances, but never lets a lock get old."""
+    ticks = count()
+    patch.setattr(agent_queue, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 1e6))
 
 
 def list_machines(**arguments):
@@ -114,6 +124,7 @@ def test_a_vm_that_is_locked_behind_silent_agents_is_not_asked(monkeypatch):
     notes = " ".join(new_client().get_all_machines().notes)
     assert not [query for query in cluster.queries if "/102/" in query.path]
     assert f"No IP address is known for VM 102 (vm102): {LOCKED}" in notes
+    assert "file systems of VMs" not in notes  # the notes on the addresses have the reasons
 
 
 def test_the_lock_is_read_again_for_the_file_systems(monkeypatch):
@@ -220,6 +231,32 @@ def test_no_query_leaves_after_its_caller_has_given_up(monkeypatch):
     assert "file systems of VMs on pve1: no response in time" in notes[-1]
 
 
+def test_no_query_leaves_if_its_caller_gives_up_while_the_locks_are_read(monkeypatch):
+    cluster = LockingCluster(load_recording("vm-start"))
+    cluster.at = None
+    cluster.before[VM_LIST] = {"status": 200, "data": [{"vmid": 100}], "seconds": 0.9}
+    cluster.start(monkeypatch)
+    assert new_client().set_machine_state("pve1", 100, "start").finished
+    assert cluster.requests_to(VM_LIST)
+    assert not cluster.queries
+
+
+def test_a_call_does_not_inherit_the_cancellation_of_another(monkeypatch):
+    use_ticking_clock(monkeypatch)
+
+    def build_query(fetch):
+        locks = partial(threads.submit, lambda: {100: None})
+        return AgentQuery(100, ADDRESSES, math.inf, lambda: None, locks, fetch, threads.submit)
+
+    with ThreadPoolExecutor() as threads:
+        cancelled = build_query(Mock(side_effect=CallCancelledError("The call was cancelled")))
+        waiting = build_query(lambda: "addresses")
+        queue = AgentQueue()
+        with pytest.raises(CallCancelledError):
+            queue.send(cancelled)
+        assert queue.send(waiting) == "addresses"
+
+
 def test_a_slow_agent_keeps_its_figures(monkeypatch):
     agent = set_guest_agent_data(100, [ETHERNET], [build_file_system("/", 95)])
     start(monkeypatch, agent, delay_response(ADDRESSES, 4), delay_response(FILE_SYSTEMS, 4))
@@ -304,8 +341,7 @@ def test_concurrent_calls_share_a_query_and_a_later_call_does_not(cluster, confi
     cluster.held.add(ADDRESSES)
     client = ProxmoxClient()
     with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor() as threads:
-        ticks = count()  # a clock that advances, but never lets a lock get old
-        patch.setattr(agent_queue, "time", SimpleNamespace(monotonic=lambda: next(ticks) / 1e6))
+        use_ticking_clock(patch)
         send, queries = AgentQueue.send, []
         patch.setattr(AgentQueue, "send", lambda *args: queries.append(args) or send(*args))
         calls = [threads.submit(client.get_all_machines) for _ in range(2)]
