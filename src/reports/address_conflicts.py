@@ -11,17 +11,16 @@ Known limits:
   it. One of them must have it configured, or as the only IPv4 address of its only network device.
   A guest's interface is matched to a device by its MAC address, which a bridge or a bond inside
   the guest may lack. An address on a tunnel or a VLAN interface inside a guest is not compared.
-- A running machine is compared with the listed ones, and on a cluster of up to 30 guests with the
-  others on its node. Only a list of up to three compares configured addresses across nodes, and
-  the cloud-init addresses that no VM reports.
-- The stopped machines are also compared with up to 30 other running guests, beginning with those of
-  a similar name and size.
+- A running machine is compared only with the listed ones, so that a lookup stays quick. Only a list
+  of up to three compares configured addresses across nodes, and the cloud-init addresses that no VM
+  reports.
+- A list of up to ten, and the advice on a reboot, also compare the stopped machines with up to 30
+  other running guests, beginning with those of a similar name and size.
 - If that leaves guests out, or their configurations cannot be read, the answer has a gap only for
   a machine with a static IP address.
 """
 
 from collections.abc import Iterator
-from concurrent.futures import Future
 from functools import partial
 from itertools import chain, combinations, starmap, takewhile
 from typing import NamedTuple
@@ -29,9 +28,7 @@ from typing import NamedTuple
 from ..cluster.guests.agent import build_addresses_endpoint
 from ..cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ..cluster.guests.config_search import (
-    MAX_CONFIG_LOOKUPS,
     GuestConfigs,
-    fetch_configs_in_pairs,
     fetch_first_optional_configs,
     record_unchecked_guests,
 )
@@ -46,13 +43,11 @@ from .selection import Details, Selection
 from .shared_addresses import (
     StartConflict,
     check_running_guests,
+    check_starts_at_boot,
     describe_shared_addresses,
     find_start_conflicts,
     list_addresses,
-    may_start_at_boot,
 )
-
-CONFLICTS_GAP_LABEL = "address conflicts"
 
 
 class ReportedAddress(NamedTuple):
@@ -65,49 +60,33 @@ class ReportedAddress(NamedTuple):
     is_own: bool  # configured, or the only IPv4 address of the guest's only network device
 
 
-def fetch_address_conflicts(neighbours: Future[GuestConfigs], selection: Selection) -> Details:
+def fetch_address_conflicts(selection: Selection) -> Details:
     """Compare the running machines of a list with details, and warn of starts.
 
     A long list warns only of the starts at boot. The machines must have their addresses.
     """
     reader = selection.reader
-    running = fetch_machines_with_configs(
-        reader, [machine for machine in selection.live if machine.status == "running"]
-    )
+    guests = fetch_machines_with_configs(reader, [m for m in selection.live if not m.template])
+    running = [(guest, config) for guest, config in guests if guest.status == "running"]
     findings = list(_check_running_machines(running)) if selection.has_few_machines else []
     findings += _check_reported_addresses(selection, running)
     reported_pairs = {*_list_pairs(finding) for finding in findings}
-    for finding in check_running_guests(running + neighbours.result()):
-        is_listed = any(guest.vm_id in selection.shown_ids for guest in finding.machines)
-        if is_listed and not reported_pairs.issuperset(_list_pairs(finding)):
+    for finding in check_running_guests(running):
+        if not reported_pairs.issuperset(_list_pairs(finding)):
             findings.append(finding)
-    for conflict in fetch_start_conflicts(selection):
-        machine = conflict.machine
-        is_relevant = not selection.has_many_machines or may_start_at_boot(machine)
-        if is_relevant and machine.vm_id in selection.shown_ids:
-            findings.append(Finding(Severity.NOTICE, conflict.describe()))
+    if selection.has_many_machines:
+        findings += check_starts_at_boot(guests, running)
+    else:
+        findings += [
+            Finding(Severity.NOTICE, conflict.describe())
+            for conflict in fetch_start_conflicts(selection)
+            if conflict.machine.vm_id in selection.shown_ids
+        ]
     return Details(findings=findings)
 
 
 def _list_pairs(finding: Finding) -> Iterator[tuple[int, int]]:
     return combinations(sorted(guest.vm_id for guest in finding.machines), 2)
-
-
-def fetch_neighbours(selection: Selection) -> GuestConfigs:
-    """Return the unlisted guests that the overview compares with the listed running ones."""
-    guests = [guest for guest in selection.all_machines if not guest.template]
-    if len(guests) > MAX_CONFIG_LOOKUPS:
-        return []
-    running = [machine for machine in selection.live if machine.status == "running"]
-    configs = fetch_machines_with_configs(selection.reader, running)
-    nodes = {machine.node for machine, config in configs if any(list_addresses(config))}
-    neighbours = [
-        guest
-        for guest in guests
-        if guest.status == "running" and guest.node in nodes
-        if guest.vm_id not in selection.shown_ids
-    ]
-    return fetch_configs_in_pairs(selection.reader, neighbours, CONFLICTS_GAP_LABEL)
 
 
 def _check_running_machines(running: GuestConfigs) -> Iterator[Finding]:
@@ -169,7 +148,7 @@ def _fetch_reported_addresses(
 def fetch_start_conflicts(selection: Selection) -> list[StartConflict]:
     """Compare the stopped machines with the running guests, in one bounded search.
 
-    The problems and the advice on a reboot both call this, and share its requests.
+    A short list's problems and the advice on a reboot both call this, and share its requests.
     """
     reader = selection.reader
     known = fetch_machines_with_configs(reader, _list_described_machines(selection))

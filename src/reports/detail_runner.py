@@ -23,7 +23,7 @@ from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
-from .address_conflicts import CONFLICTS_GAP_LABEL, fetch_address_conflicts, fetch_neighbours
+from .address_conflicts import fetch_address_conflicts
 from .boot_orders import fetch_boot_order_note
 from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
@@ -102,7 +102,6 @@ def fetch_details(selection: Selection) -> Details:
         _prefetch_details(selection, context.online)
         details = run_fetcher(machine_details.fetch_live_states, selection)
         selection = selection.with_details(details)  # everything else depends on the status
-        neighbours = reader.api.submit(fetch_neighbours, selection)
     workers = [reader.api.submit(run_fetcher, f, selection) for f in _choose_fetchers(selection)]
     if selection.has_reboot_advice:
         workers.append(reader.api.submit(_run_advice_fetcher, prefetch_reboot_impact, selection))
@@ -115,10 +114,8 @@ def fetch_details(selection: Selection) -> Details:
     if selection.is_detailed:
         with_addresses = selection.with_details(details)
         details.merge(run_fetcher(fetch_boot_order_note, with_addresses))
-        # Unlike `fetch_neighbours`, these searches send many requests at once, which could crowd
-        # out those of the rules.
-        fetch_conflicts = partial(fetch_address_conflicts, neighbours)
-        details.merge(run_fetcher(fetch_conflicts, with_addresses, CONFLICTS_GAP_LABEL))
+        # The searches come after the rules, whose requests they could otherwise crowd out.
+        details.merge(run_fetcher(fetch_address_conflicts, with_addresses, "address conflicts"))
     if selection.has_reboot_advice:
         outcomes = _run_advice_fetcher(fetch_reboot_outcome_details, selection)
         details.merge(_run_advice_fetcher(fetch_reboot_impact_details, selection))

@@ -18,7 +18,7 @@ from ..transport.reader import ClusterReader
 from .boot_orders import describe_boot_orders
 from .file_systems import build_vm_file_systems, check_system_disks
 from .filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
-from .shared_addresses import check_running_guests, find_start_conflicts, may_start_at_boot
+from .shared_addresses import check_running_guests, check_starts_at_boot, may_start_at_boot
 from .vm_visits import Obstacle, Visit, fetch_visits, probe_node_responds
 
 DETAILS_HINT = (
@@ -103,10 +103,7 @@ def _check_boot_orders(visits: list[Visit], configs: GuestConfigs) -> Iterator[F
 def _check_addresses(configs: GuestConfigs) -> Iterator[Finding]:
     running = [(guest, config) for guest, config in configs if guest.status == "running"]
     yield from check_running_guests(running)
-    for guest, config in configs:
-        if may_start_at_boot(guest) and config.starts_at_boot:
-            for conflict in find_start_conflicts(guest, config, running):
-                yield Finding(Severity.NOTICE, conflict.describe())
+    yield from check_starts_at_boot(configs, running)
 
 
 def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:

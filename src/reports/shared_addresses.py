@@ -73,6 +73,14 @@ def check_running_guests(running: GuestConfigs) -> Iterator[Finding]:
             yield Finding(Severity.WARNING, text, machines=group)
 
 
+def check_starts_at_boot(guests: GuestConfigs, running: GuestConfigs) -> Iterator[Finding]:
+    """Report the stopped guests that their node's boot would start with an address in use."""
+    for guest, config in guests:
+        if may_start_at_boot(guest) and config.starts_at_boot:
+            for conflict in find_start_conflicts(guest, config, running):
+                yield Finding(Severity.NOTICE, conflict.describe())
+
+
 def find_start_conflicts(
     machine: Machine, config: GuestConfig, running: GuestConfigs
 ) -> list[StartConflict]:

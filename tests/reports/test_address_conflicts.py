@@ -152,7 +152,6 @@ def list_requests(monkeypatch):
     ],
     ids=["disconnected", "running", "a long list"],
 )
-@pytest.mark.usefixtures("no_guest_searches")
 def test_only_a_stopped_address_causes_a_search(list_requests, copy, arguments, count):
     assert sum(path.endswith("/config") for path in list_requests(*copy, **arguments)) == count
 
@@ -513,3 +512,26 @@ def test_a_short_list_keeps_its_one_warning(look_up):
 def test_a_duplicate_address_costs_no_request(list_requests, details):
     usual = list_requests(*NO_DUPLICATE["keepalived"], details=details)
     assert sorted(list_requests(*set_running_pair(), details=details)) == sorted(usual)
+
+
+def test_a_running_machines_lookup_reads_only_its_own_configuration(list_requests):
+    paths = list_requests(*set_running_pair(), name="dns2")
+    assert [path for path in paths if path.endswith("/config")] == ["/nodes/pve1/lxc/204/config"]
+
+
+def test_a_stopped_copy_in_its_backup_is_not_called_running(look_up):
+    copy = set_vm(102, "copy", "running")  # as the node's list shows it
+    status = {"status": "running", "qmpstatus": "prelaunch"}
+    backup = set_response("/nodes/pve1/qemu/102/status/current", status)
+    assert not list_conflicts(look_up(*set_vm(100, "web", "running"), *copy, backup, name="100"))
+
+
+@pytest.mark.parametrize("is_original_listed", [False, True])
+def test_a_long_list_compares_only_its_own_machines(ask, list_requests, is_original_listed):
+    names = [f"qemu/{vm_id}" for vm_id in (*range(120, 131), 401, *[300] * is_original_listed)]
+    tags = [set_machine(name, tags="lab") for name in names]
+    state = *add_running_vms("pve3"), *ERP, *ERP_COPY, *tags
+    conflicts = list_conflicts(ask(*state, tool="list_machines", tag="lab", details=True))
+    assert [ERP_HOLDER in notice for notice in conflicts] == [True] * is_original_listed
+    paths = list_requests(*state, tag="lab", details=True)
+    assert sum(path.endswith("/config") for path in paths) == len(names)

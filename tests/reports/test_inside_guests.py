@@ -330,34 +330,14 @@ def test_containers_with_one_address_get_one_warning(ask):
     )
 
 
-@pytest.mark.parametrize(("state", "name"), [(SHARED_IP, "200"), (SHARED_MAC, "100")])
-def test_the_details_have_the_overviews_warning(ask, state, name):
+@pytest.mark.parametrize("state", [SHARED_IP, SHARED_MAC])
+def test_the_details_of_both_guests_have_the_overviews_warning(ask, state):
     warnings = list_conflicts(ask(*state).data["attention"])
     assert len(warnings) == 1
-    for arguments in ({"name": name}, {"details": True}, {"status": "running"}):
+    for arguments in ({"details": True}, {"status": "running"}):
         notes = ask(*state, tool="list_machines", **arguments).data["notes"]
         assert list_conflicts(notes) == warnings
     assert not list_conflicts(ask(*state, tool="list_machines", name="103").data["notes"])
-
-
-def test_a_lookup_omits_the_conflict_of_two_neighbours(ask):
-    state = *SHARED_MAC, configure("lxc/200", net0=CT_NETWORK)
-    assert not list_conflicts(ask(*state, tool="list_machines", name="200").data["notes"])
-
-
-@pytest.mark.parametrize(
-    ("cluster", "ids"), [([], {100, 103, 112, 200}), ([run_only_vms(31)], {100})], ids=["21", "31"]
-)
-def test_a_lookup_reads_only_its_nodes_guests_on_a_small_cluster(ask, monkeypatch, cluster, ids):
-    urls = record_requests(monkeypatch)
-    ask(*cluster, SHARED_MAC[0], tool="list_machines", name="100")
-    assert {int(url.split("/")[-2]) for url in urls if url.endswith("config?current=1")} == ids
-
-
-def test_a_lookup_says_if_it_could_not_compare_a_neighbour(ask):
-    failure = set_response(f"{VM_LIST}/112/config?current=1", None, 500, "got timeout")
-    answer = ask(*SHARED_MAC, failure, tool="list_machines", name="100")
-    assert "Not checked: machine configurations on pve1" in " ".join(answer.data["notes"])
 
 
 def test_a_list_does_not_repeat_a_conflict_that_it_reports(ask):

@@ -347,7 +347,6 @@ def test_the_forecast_offers_no_fstrim_without_containers_on_the_pool(replay):
 
 
 @pytest.mark.parametrize("vm_id", ["100", "200"])
-@pytest.mark.usefixtures("no_guest_searches")
 def test_the_forecast_reads_no_other_configuration_for_one_machine(monkeypatch, vm_id):
     cluster = ChangingCluster(build_recorded_call(STATE, -1, *FILLING_THIN_POOL).recorded)
     cluster.start(monkeypatch)
