@@ -29,15 +29,15 @@ class WorkerPool:
         self._idle_threads = 0
 
     def submit[**P, T](self, job: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Queue a job and return its future."""
+        """Queue a job and return its future. Raises RuntimeError if a thread cannot start."""
         future: Future[T] = Future()
         with self._has_jobs:
+            if len(self._jobs) >= self._idle_threads and self._threads < self._max_threads:
+                # This comes first, so that a failure leaves neither a count nor the job behind.
+                Thread(target=self._work, daemon=True).start()
+                self._threads += 1
             self._jobs.append((future, partial(job, *args, **kwargs)))
             self._has_jobs.notify()
-            if len(self._jobs) <= self._idle_threads or self._threads == self._max_threads:
-                return future
-            self._threads += 1
-        Thread(target=self._work, daemon=True).start()
         return future
 
     def _work(self) -> None:
