@@ -39,8 +39,13 @@ from .selection import Details, Selection
 FILE_SYSTEMS_GAP_LABEL = "file systems of VMs"
 MAY_BE_LOCKED = "not requested, because a backup or snapshot may have locked a VM"
 ROOT_MOUNTPOINTS = ("/", "C:\\")
-HOME_ASSISTANT_MOUNTPOINT = "/mnt/data"  # its root is a read-only image
-MAY_BE_INTENDED = "Unless that is intended, as on a recorder, check what uses the space."
+# If the root is a read-only image, the system writes here: /mnt/data in Home Assistant, and the
+# others in bootc, Fedora CoreOS and Kairos.
+ROOTLESS_SYSTEM_MOUNTPOINTS = ("/mnt/data", "/sysroot", "/etc", "/var", "/usr/local", "/opt")
+MAY_BE_INTENDED = (
+    "At 100%, writes there fail. Unless the disk is kept this full on purpose, as on a recorder, "
+    "check inside the guest what uses the space."
+)
 BOOT_MOUNTPOINTS = ("/boot", "/boot/efi", "/efi")  # small on purpose, and rarely last on their disk
 # File systems normally cover at least this much of a VM's disks. The rest is swap or reserved.
 NORMAL_COVERAGE_RATIO = 0.8
@@ -69,6 +74,19 @@ class VmFileSystems(NamedTuple):
     @property
     def listed_size(self) -> int:
         return sum(file_system.total for file_system in self.listed)
+
+    @property
+    def system_mountpoints(self) -> tuple[str, ...]:
+        """The mount points at which the operating system's own file system can be."""
+        has_root = any(fs.mountpoint in ROOT_MOUNTPOINTS for fs in self.listed)
+        return ROOT_MOUNTPOINTS if has_root else ROOTLESS_SYSTEM_MOUNTPOINTS
+
+    @property
+    def note(self) -> str:
+        """The effect and the next step. Nobody keeps a system disk full on purpose."""
+        mountpoints = self.system_mountpoints
+        has_full_system_disk = any(fs.mountpoint in mountpoints for fs in self.full)
+        return FULL_FILE_SYSTEM_NOTES["qemu"] if has_full_system_disk else MAY_BE_INTENDED
 
     @property
     def growable(self) -> tuple[str, ...]:
@@ -126,19 +144,19 @@ def check_system_disks(guests: list[VmFileSystems]) -> Iterator[Finding]:
     """
     systems = []
     for guest in guests:
-        has_root = any(fs.mountpoint in ROOT_MOUNTPOINTS for fs in guest.listed)
-        mountpoints = ROOT_MOUNTPOINTS if has_root else (HOME_ASSISTANT_MOUNTPOINT,)
+        mountpoints = guest.system_mountpoints
         system = [fs for fs in guest.full if fs.mountpoint in mountpoints]
         systems.append(guest._replace(full=system))
-        if others := [fs for fs in guest.full if fs not in system]:
+        if others := [fs for fs in guest.full if fs.mountpoint not in mountpoints]:
             usage = _describe_full_file_systems(guest._replace(full=others), is_rest=bool(system))
             yield Finding(Severity.INFO, f"{usage} {MAY_BE_INTENDED}")
     yield from _check_all_file_systems(systems)
 
 
 def _check_all_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
-    yield from _check_full_file_systems([guest for guest in guests if not guest.growable])
-    yield from _check_growable_file_systems([guest for guest in guests if guest.growable])
+    for note, group in group_by(guests, lambda guest: guest.note).items():
+        yield from _check_full_file_systems([guest for guest in group if not guest.growable], note)
+        yield from _check_growable_file_systems([guest for guest in group if guest.growable], note)
 
 
 def _record_gap(
@@ -159,21 +177,19 @@ def _record_usage(details: Details, guest: VmFileSystems) -> None:
             details.update(guest.vm, disk_used=file_system.used, disk_total=file_system.total)
 
 
-def _check_full_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
+def _check_full_file_systems(guests: list[VmFileSystems], note: str) -> Iterator[Finding]:
     """Report the full file systems, with one warning for each VM.
 
     VMs share a warning if their only full file system has the same mount point.
     """
-    yield from check_file_systems(
-        [replace(guest.vm, fullest_disk=guest.full[0]) for guest in guests if len(guest.full) == 1]
-    )
+    with_one = [guest for guest in guests if len(guest.full) == 1]
+    yield from check_file_systems([replace(g.vm, fullest_disk=g.full[0]) for g in with_one], note)
     for guest in guests:
         if len(guest.full) > 1:
-            text = f"{_describe_full_file_systems(guest)} {FULL_FILE_SYSTEM_NOTES['qemu']}"
-            yield Finding(Severity.WARNING, text)
+            yield Finding(Severity.WARNING, f"{_describe_full_file_systems(guest)} {note}")
 
 
-def _check_growable_file_systems(guests: list[VmFileSystems]) -> Iterator[Finding]:
+def _check_growable_file_systems(guests: list[VmFileSystems], note: str) -> Iterator[Finding]:
     """Report the full file systems together with the sizes that suggest room to grow.
 
     VMs share a warning if they get the same advice.
@@ -188,8 +204,7 @@ def _check_growable_file_systems(guests: list[VmFileSystems]) -> Iterator[Findin
         )
         text = (
             f"{_describe_usage_and_coverage(group)} The rest of the disk space may be unallocated, "
-            "or hold swap or ZFS, which the guest agent does not list. "
-            f"{FULL_FILE_SYSTEM_NOTES['qemu']} {advice}"
+            f"or hold swap or ZFS, which the guest agent does not list. {note} {advice}"
         )
         yield Finding(Severity.WARNING, text)
 

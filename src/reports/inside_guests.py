@@ -19,7 +19,7 @@ from .boot_orders import describe_boot_orders
 from .file_systems import build_vm_file_systems, check_system_disks
 from .filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from .shared_addresses import check_running_guests, check_starts_at_boot, may_start_at_boot
-from .vm_visits import Obstacle, Visit, fetch_visits, probe_node_responds
+from .vm_visits import PERMANENT_OBSTACLES, Visit, fetch_visits, probe_node_responds
 
 DETAILS_HINT = (
     "disk usage inside VMs, frozen VMs, boot orders without a disk, and address conflicts within a "
@@ -27,8 +27,9 @@ DETAILS_HINT = (
     f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} machines at a time"
 )
 NEVER_SEEN = (
-    "VMs' own ZFS pools and network shares, frozen VMs without a balloon driver, and most IP "
-    "address conflicts"
+    "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict: the "
+    "checks cannot detect every kind (list_machines with details=true looks for more kinds of "
+    "conflict)"
 )
 
 
@@ -37,6 +38,7 @@ class GuestChecks(NamedTuple):
 
     findings: list[Finding]
     not_checked: str
+    has_read_guests: bool = False  # every online node has responded, with each configuration
 
 
 SKIPPED = GuestChecks([], DETAILS_HINT)
@@ -79,7 +81,8 @@ def _fetch_checks(context: RuleContext, guests: list[Machine]) -> GuestChecks:
         *_check_addresses(configs),
     ]
     _record_unknown_usage(reader, visits)
-    return GuestChecks(findings, NEVER_SEEN)
+    all_respond = all(probe_node_responds(reader, node) for node in reader.online)
+    return GuestChecks(findings, NEVER_SEEN, all_respond and len(configs) == len(compared))
 
 
 def _check_file_systems(visits: list[Visit], configs: GuestConfigs) -> Iterator[Finding]:
@@ -113,6 +116,6 @@ def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:
     for (obstacle, has_status), group in groups.items():
         subject = "disk usage inside" if has_status else "disk usage, freezes and boot order of"
         names = format_names_or_ids([visit.vm for visit in group])
-        is_permanent = obstacle in (Obstacle.NO_REPORT, Obstacle.FORBIDDEN)
+        is_permanent = obstacle in PERMANENT_OBSTACLES
         record = reader.gaps.add_permanent if is_permanent else reader.gaps.add
         record(f"{subject} {names}", str(obstacle), "")

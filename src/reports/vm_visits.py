@@ -13,14 +13,14 @@ from typing import NamedTuple
 
 from ..cluster.backups.backups import NO_BACKUP
 from ..cluster.backups.record import BackupRecord
-from ..cluster.guests.agent import fetch_file_systems
+from ..cluster.guests.agent import NEEDS_VM_MONITOR, fetch_file_systems, lacks_vm_monitor
 from ..cluster.guests.heartbeat import has_balloon_report
 from ..cluster.guests.machines import build_live_status_endpoint, parse_live_status
-from ..cluster.guests.quiescing import fetch_quiescing_risks
 from ..cluster.history.running_tasks import probe_runs_only_for_backup
 from ..diagnostics.rules.base import Finding
 from ..models import FileSystem, Machine, ProxmoxError
 from ..text.formatting import group_by
+from ..transport import agent_queue
 from ..transport.errors import LockUnknownError, MayBeQuiescedError, is_timeout, is_unanswered
 from ..transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ..transport.values import parse_bool
@@ -34,15 +34,16 @@ class Obstacle(StrEnum):
 
     NO_REPORT = "no guest agent reports it"
     FORBIDDEN = "the token may not query the guest agent"
+    FORBIDDEN_ON_VERSION_8 = NEEDS_VM_MONITOR
     MAY_BE_QUIESCED = (
         "not requested, because a backup, snapshot, clone or replication may freeze the guest"
     )
-    FAILED_REQUEST = "a request to the node failed or was late"
-    SILENT_IN_BACKUP = (
-        "not requested, because the guest agent was silent during the last backup; list_machines "
-        "with details=true asks it"
-    )
+    FAILED_REQUEST = agent_queue.FAILED_REQUEST
+    SILENT_IN_BACKUP = "not requested, because the guest agent was silent during the last backup"
     NO_TIME = "not checked in time; use list_machines with details=true"
+
+
+PERMANENT_OBSTACLES = (Obstacle.NO_REPORT, Obstacle.FORBIDDEN, Obstacle.FORBIDDEN_ON_VERSION_8)
 
 
 class Visit(NamedTuple):
@@ -108,8 +109,6 @@ def _fetch_file_systems(record: BackupRecord, vm: Machine) -> list[FileSystem] |
     # In suspend mode, vzdump pauses the VM before it pings the agent.
     if last_backup.was_agent_silent and not last_backup.used_suspend_mode:
         return Obstacle.SILENT_IN_BACKUP
-    if fetch_quiescing_risks(reader, [vm]):
-        return Obstacle.MAY_BE_QUIESCED
     if reader.is_out_of_time:
         return Obstacle.NO_TIME
     response = fetch_file_systems(reader, [vm])[vm.vm_id]
@@ -123,4 +122,6 @@ def _choose_obstacle(error: ProxmoxError) -> Obstacle:
         return Obstacle.FAILED_REQUEST
     if isinstance(error, MayBeQuiescedError):
         return Obstacle.MAY_BE_QUIESCED
+    if lacks_vm_monitor(error):
+        return Obstacle.FORBIDDEN_ON_VERSION_8
     return Obstacle.FORBIDDEN if error.status == 403 else Obstacle.NO_REPORT

@@ -41,7 +41,7 @@ MAX_LOCK_REQUESTS = 2  # for one query; the first can have waited behind a slow 
 LOCK_TIMEOUT = 4.0  # seconds for each of them, during which the whole queue waits
 QUIESCING_LOCKS = ("backup", "snapshot")
 NOT_REQUESTED = "so its addresses and disk usage are not requested"
-LOCK_IS_UNKNOWN = f"it is unknown whether a backup has locked the guest, {NOT_REQUESTED}"
+FAILED_REQUEST = "a request to the node failed or was late"
 SILENT_AGENT_ERROR = "guest agent is not running"  # after Proxmox has pinged the agent for 3 s
 
 type LocksById = dict[int | None, str | None]
@@ -89,7 +89,7 @@ class AgentQueue:
         self._last_late = -math.inf  # when a query last gave up on the locks
 
     def send[T](self, query: AgentQuery[T]) -> T:
-        """Send a query in its turn. Raises MayBeQuiescedError if that is not known to be safe.
+        """Send a query in its turn, or raise MayBeQuiescedError or LockUnknownError.
 
         An agent serves one client at a time, so a second query to a VM would wait on the node. It
         waits here instead, and takes the other call's result if that has asked the same.
@@ -138,7 +138,7 @@ class AgentQueue:
             is_checked.set()
         query.raise_if_unwanted()
         if query.vm_id not in locks:
-            raise LockUnknownError(LOCK_IS_UNKNOWN)
+            raise LockUnknownError(FAILED_REQUEST)
         if (lock := locks[query.vm_id]) in QUIESCING_LOCKS:
             reason = f"a {lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
             raise MayBeQuiescedError(reason)

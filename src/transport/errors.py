@@ -207,7 +207,7 @@ class MayBeQuiescedError(ProxmoxError):
     """A VM's guest agent was not asked, because Proxmox may be quiescing the guest."""
 
 
-class LockUnknownError(MayBeQuiescedError):
+class LockUnknownError(ProxmoxError):
     """A VM's guest agent was not asked, because the VM's current lock could not be read."""
 
 

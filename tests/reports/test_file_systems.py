@@ -15,6 +15,10 @@ from tests.support.periods import list_section
 
 FSINFO = "/nodes/pve1/qemu/100/agent/get-fsinfo"
 NEXT_STEP = "At 100%, the guest's writes fail. Check inside the guest what uses the space."
+MAY_BE_INTENDED = (
+    "At 100%, writes there fail. Unless the disk is kept this full on purpose, as on a recorder, "
+    "check inside the guest what uses the space."
+)
 UNKNOWN = (
     "File system usage is unknown for VM 100 (web): the guest agent responds, but does not report "
     "it."
@@ -93,17 +97,23 @@ def test_the_fields_have_the_root_and_the_fullest_file_system(ask):
 
 
 @pytest.mark.parametrize(
-    "reply",
+    ("reply", "next_step"),
     [
-        [build_file_system(path, 95, "btrfs", "sda2", 31) for path in ("/var", "/home", "/")],
-        [HEALTHY_ROOT, *(build_file_system(f"/mnt/disk{n}", 95) for n in range(6))],
-        [HEALTHY_ROOT, build_file_system("/boot", 95, total=1)],
+        (
+            [build_file_system(p, 95, "btrfs", "sda2", 31) for p in ("/var", "/home", "/")],
+            NEXT_STEP,
+        ),
+        (
+            [HEALTHY_ROOT, *(build_file_system(f"/mnt/disk{n}", 95) for n in range(6))],
+            MAY_BE_INTENDED,
+        ),
+        ([HEALTHY_ROOT, build_file_system("/boot", 95, total=1)], MAY_BE_INTENDED),
     ],
     ids=["subvolumes", "six data disks", "boot"],
 )
-def test_a_vm_gets_one_warning(look_up, reply):
+def test_a_vm_gets_one_warning(look_up, reply, next_step):
     (problem,), notes = look_up(set_vm(reply))
-    assert problem.endswith(NEXT_STEP)
+    assert problem.endswith(next_step)
     assert not notes
 
 
@@ -113,7 +123,32 @@ def test_vms_with_only_a_full_root_share_a_warning(look_up):
     assert "2 machines on pve1 have a nearly full root disk: VM 100 (web) at 97%, VM 112" in problem
 
 
+@pytest.mark.parametrize("disk_size", [32, 100], ids=["filled", "room to grow"])
+def test_a_system_disk_does_not_share_the_warning_that_allows_for_intent(look_up, disk_size):
+    full_var = build_file_system("/var", 97, total=29)
+    small_root = build_file_system("/", 40, total=1)
+    vms = set_vm([full_var], [disk_size]), set_vm([small_root, full_var], [disk_size], vm_id=112)
+    (system, other), _ = look_up(*vms, name="100 112")
+    assert ("VM 100" in system, NEXT_STEP in system) == (True, True)
+    assert ("VM 112" in other, MAY_BE_INTENDED in other) == (True, True)
+
+
+@pytest.mark.parametrize(("path", "kind"), [("/var/lib/docker", "ext2"), ("/", "ext4")])
+def test_another_image_on_a_loop_device_can_be_full(look_up, path, kind):
+    (problem,), _ = look_up(set_vm([build_file_system(path, 97, kind, "loop2", total=30)]))
+    assert "is 97% full" in problem
+
+
 HARMLESS_REPLIES = {
+    "Kairos": [
+        build_file_system("/", 96, "ext2", "loop0", total=3),
+        build_file_system("/usr/local", 20, name="sda5", total=20),
+    ],
+    "NetBSD": [
+        build_file_system("/", 40, "ffs", total=30),
+        build_file_system("/kern", 100, "kernfs", total=1e-6),
+        build_file_system("/dev/pts", 100, "ptyfs", total=1e-6),
+    ],
     "Ubuntu with snaps and its default LVM": [
         build_file_system("/snap/core24/1", 100, "squashfs", total=0.1),
         build_file_system("/boot", 20, total=1.9),
@@ -236,7 +271,8 @@ STATES_WITHOUT_ADVICE = {
 @pytest.mark.parametrize("state", STATES_WITHOUT_ADVICE)
 def test_other_states_get_no_advice_to_extend(look_up, state):
     (problem,), _ = look_up(STATES_WITHOUT_ADVICE[state])
-    assert problem.endswith(f"% full. {NEXT_STEP}")
+    is_system_disk = not state.startswith(("/", "a full data disk"))
+    assert problem.endswith(f"% full. {NEXT_STEP if is_system_disk else MAY_BE_INTENDED}")
 
 
 @pytest.mark.parametrize("other_disks", [[], [500]], ids=str)
@@ -325,6 +361,7 @@ def test_the_overview_names_what_it_does_not_check_inside_guests(ask):
     not_seen = ask().data["not_seen"]
     assert "disk usage of containers' mount points" in not_seen
     assert (
-        "VMs' own ZFS pools and network shares, frozen VMs without a balloon driver, and most IP "
-        "address conflicts"
+        "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict: "
+        "the checks cannot detect every kind (list_machines with details=true looks for more kinds "
+        "of conflict)"
     ) in not_seen

@@ -4,6 +4,8 @@ from itertools import pairwise
 
 import pytest
 
+from src.models import FileSystem, Machine
+from src.reports.file_systems import MAY_BE_INTENDED, build_vm_file_systems, check_system_disks
 from src.reports.inside_guests import DETAILS_HINT, NEVER_SEEN
 from src.reports.vm_visits import Obstacle
 from tests.support.changing_cluster import ChangingCluster, new_client
@@ -17,15 +19,15 @@ from tests.support.overrides import (
 )
 from tests.support.periods import replay_state
 from tests.support.replay import record_requests
-from tests.support.running_vms import VM_LIST, run_only_vms, silence_agents
+from tests.support.running_vms import AGENT_COMMANDS, VM_LIST, run_only_vms, silence_agents
 from tests.support.scenarios import NOW, healthy_recording
 from tests.support.tasks import HOUR, add_backup_task
 
 STATUS = f"{VM_LIST}/100/status/current"
-FSINFO = f"{VM_LIST}/100/agent/get-fsinfo"
+AGENT = f"{VM_LIST}/100/agent"
+FSINFO = f"{AGENT}/get-fsinfo"
 CONFIG = f"{VM_LIST}/100/config?current=1"
 ADVICE = "At 100%, the guest's writes fail. Check inside the guest what uses the space."
-MAY_BE_INTENDED = "Unless that is intended, as on a recorder, check what uses the space."
 SILENT_AGENT = "INFO: skipping guest filesystem freeze - agent configured but not running?"
 UNVISITED = "disk usage, freezes and boot order of"
 BALLOON = {"total_mem": 487251968, "last_update": NOW}
@@ -52,7 +54,13 @@ FULL_ROOT = set_file_systems(build_file_system("/", 95, total=8))
 
 @pytest.mark.parametrize(
     ("mountpoint", "name"),
-    [("/", "root disk"), ("C:\\", r'file system "C:\"'), ("/mnt/data", 'file system "/mnt/data"')],
+    [
+        ("/", "root disk"),
+        *(
+            (path, f'file system "{path}"')
+            for path in ("C:\\", "/mnt/data", "/sysroot", "/etc", "/var", "/usr/local", "/opt")
+        ),
+    ],
 )
 def test_a_full_system_disk_gets_the_warning_of_the_lists(ask, mountpoint, name):
     image = build_file_system("/", 100, "erofs", "image", total=1)
@@ -70,21 +78,37 @@ def test_the_warning_has_the_advice_on_room_to_grow(ask):
     assert "lists 4.0 GiB of file systems on 8.0 GiB of virtual disks" in warning
 
 
-@pytest.mark.parametrize("mountpoint", ["/boot", "/mnt/data"])
+@pytest.mark.parametrize("mountpoint", ["/boot", "/mnt/data", "/var"])
 def test_another_full_file_system_is_only_an_observation(ask, mountpoint):
     state = set_file_systems(build_file_system("/", 40), build_file_system(mountpoint, 99))
     data = ask(run_only_vms(1), state).data
     usage = f'The file system "{mountpoint}" of VM 100 (vm100) on pve1 is 99% full.'
     assert data["attention"] == []
     assert f"{usage} {MAY_BE_INTENDED}" in data["observations"]
-    assert f"WARNING: {usage}" in ask(run_only_vms(1), state, tool="list_machines").text
+    lookup = ask(run_only_vms(1), state, tool="list_machines")
+    assert f"WARNING: {usage} {MAY_BE_INTENDED}" in lookup.text
+
+
+def test_a_recorders_disk_beside_an_unlisted_zfs_root_is_only_an_observation(ask):
+    data = ask(run_only_vms(1), set_file_systems(build_file_system("/var/lib/nvr", 95))).data
+    assert data["attention"] == []
+    assert MAY_BE_INTENDED in " ".join(data["observations"])
+
+
+def test_file_systems_are_not_compared_with_each_other(monkeypatch):
+    """A guest chooses how many it lists, so the cost must not be quadratic."""
+    monkeypatch.setattr(FileSystem, "__eq__", lambda *_: pytest.fail("compared"))
+    vm = Machine(vm_id=100, name="web", node="pve1", type="qemu", status="running")
+    listed = [FileSystem("/", used, 100) for used in range(95, 100)]
+    (finding,) = check_system_disks([build_vm_file_systems(vm, listed, None)])
+    assert "has 5 nearly full file systems" in finding.text
 
 
 def test_an_observation_does_not_count_the_full_root(ask):
     rows = (build_file_system(mountpoint, 95) for mountpoint in ("/", "/a", "/b"))
     answer = ask(run_only_vms(1), set_file_systems(*rows))
     assert "WARNING: The root disk of VM 100" in answer.text
-    assert 'has 2 more nearly full file systems: "/a" at 95%, "/b" at 95%. Unless' in answer.text
+    assert 'has 2 more nearly full file systems: "/a" at 95%, "/b" at 95%. At 100%' in answer.text
 
 
 def test_healthy_guests_get_neither_a_finding_nor_good_news(ask):
@@ -123,7 +147,7 @@ UNKNOWN_USAGE = {  # the state, the reason, and whether the agent is asked
         True,
     ),
     "forbidden": (
-        set_response(FSINFO, None, 403, "Permission check failed (/vms/100, VM.Monitor)"),
+        set_response(FSINFO, None, 403, "Permission check failed (/vms/100, VM.GuestAgent.Audit)"),
         Obstacle.FORBIDDEN,
         True,
     ),
@@ -142,6 +166,23 @@ def test_a_vm_with_unknown_usage_is_named_with_the_reason(ask, monkeypatch, name
     answer = ask(run_only_vms(1), state)
     assert list_unknown(answer) == [f"disk usage inside VM 100 (vm100): {reason}"]
     assert [url.rpartition("/")[2] for url in urls if "/agent/" in url] == ["get-fsinfo"] * is_asked
+
+
+def test_version_8_gets_the_lookups_caution_on_the_missing_privilege(ask):
+    refusal = None, 403, "Permission check failed (/vms/100, VM.Monitor)"
+    state = run_only_vms(1), *(set_response(f"{AGENT}/{c}", *refusal) for c in AGENT_COMMANDS)
+    failure = set_response("/nodes/pve1/services", None, 500, "got timeout")
+    first, gap, *_ = ask(*state, failure).data["not_seen"]
+    assert first.startswith("services")  # a permanent gap follows the call's failures
+    subject, reason = gap.split(": ")
+    assert subject == "disk usage inside VM 100 (vm100)"
+    assert reason.endswith("VM.Monitor, which also allows running commands in guests")
+    assert reason in ask(*state, tool="list_machines").text
+
+
+def test_a_backups_silence_promises_no_query_by_another_call(ask):
+    (gap,) = list_unknown(ask(run_only_vms(1), add_last_backup(SILENT_AGENT)))
+    assert gap.endswith("the guest agent was silent during the last backup")
 
 
 @pytest.mark.parametrize(

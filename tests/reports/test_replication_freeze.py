@@ -2,6 +2,8 @@
 
 import pytest
 
+from src.cluster.guests.agent import fetch_file_systems
+from src.transport.reader import ClusterReader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
 from tests.support.faults import PVE3_OFFLINE
@@ -53,6 +55,17 @@ def test_no_kind_of_list_asks_during_a_sync(ask, monkeypatch, arguments):
     ask(set_response("/cluster/replication", [JOB]), *overrides, tool="list_machines", **arguments)
     assert not has_asked_agent(urls)
     assert any(url.endswith(STATUS) for url in urls)
+
+
+def test_the_query_for_file_systems_checks_for_a_sync_itself(monkeypatch):
+    overrides, _ = STATES["running"]
+    jobs = set_response("/cluster/replication", [JOB])
+    cluster = ChangingCluster(healthy_recording(jobs, *overrides))
+    cluster.start(monkeypatch)
+    client = new_client()
+    vm = client.get_machine_status("pve1", 100)
+    assert NEAR in str(fetch_file_systems(ClusterReader(client.api), [vm])[100])
+    assert not has_asked_agent(exchange.path for exchange in cluster.exchanges)
 
 
 def test_a_start_does_not_ask_during_a_sync(monkeypatch):

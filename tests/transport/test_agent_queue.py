@@ -2,7 +2,7 @@
 
 import math
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from itertools import count, pairwise
 from types import SimpleNamespace
@@ -14,7 +14,7 @@ from src.app.check import run_check
 from src.client import ProxmoxClient
 from src.reports.file_systems import MAY_BE_LOCKED
 from src.transport import agent_queue
-from src.transport.agent_queue import LOCK_IS_UNKNOWN, AgentQuery, AgentQueue
+from src.transport.agent_queue import FAILED_REQUEST, AgentQuery, AgentQueue
 from src.transport.errors import CallCancelledError
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import drop_connection
@@ -165,7 +165,7 @@ def test_the_locks_are_reused_for_a_limited_time(monkeypatch, seconds, max_age):
     ],
 )
 def test_an_unknown_lock_is_a_gap(monkeypatch, fault, lists):
-    cluster = start(monkeypatch)
+    cluster = start(monkeypatch, set_response("/storage", [NAS]))
     faulty = healthy_recording(fault)["before"][VM_LIST]
     send = Replay.send
 
@@ -179,8 +179,10 @@ def test_an_unknown_lock_is_a_gap(monkeypatch, fault, lists):
     notes = new_client().get_all_machines(name="100").notes
     assert not cluster.queries
     assert len(cluster.requests_to(VM_LIST)) == lists
-    assert f"No IP address is known for VM 100 (web): {LOCK_IS_UNKNOWN}." in notes
-    assert f"Not checked: file systems of VMs on pve1: {MAY_BE_LOCKED}" in notes[-1]
+    assert f"No IP address is known for VM 100 (web): {FAILED_REQUEST}." in notes
+    assert f"file systems of VMs on pve1: {FAILED_REQUEST}" in notes[-1]
+    assert f'"share" is served by VM 100 (web): {FAILED_REQUEST}' in notes[-1]
+    assert "lock" not in notes[-1]
 
 
 def break_lock_requests(monkeypatch, cluster, seconds, times):
@@ -204,7 +206,7 @@ def test_a_lost_request_for_the_locks_does_not_block_the_queue(monkeypatch):
 def test_the_waiting_queries_do_not_repeat_requests_that_were_too_slow(monkeypatch):
     cluster = start(monkeypatch, run_only_vms(10))
     break_lock_requests(monkeypatch, cluster, 1.1, times=99)
-    assert LOCK_IS_UNKNOWN in str(new_client().get_all_machines().notes)
+    assert FAILED_REQUEST in str(new_client().get_all_machines().notes)
     assert len(cluster.requests_to(VM_LIST)) == 5
 
 
@@ -255,6 +257,26 @@ def test_a_call_does_not_inherit_the_cancellation_of_another(monkeypatch):
         with pytest.raises(CallCancelledError):
             queue.send(cancelled)
         assert queue.send(waiting) == "addresses"
+
+
+def test_two_different_commands_never_reach_one_agent_at_once(monkeypatch):
+    use_ticking_clock(monkeypatch)
+    queue = AgentQueue()
+    events = []
+
+    def build_query(path, fetch):
+        locks = partial(threads.submit, lambda: {100: None})
+        return AgentQuery(100, path, math.inf, lambda: None, locks, fetch, threads.submit)
+
+    def fetch_addresses():
+        second = build_query(FILE_SYSTEMS, partial(events.append, "file systems"))
+        wait([threads.submit(queue.send, second)], 4 * agent_queue.PAUSE_AFTER_QUERY)
+        events.append("addresses")
+
+    with ThreadPoolExecutor() as threads:
+        queue.send(build_query(ADDRESSES, fetch_addresses))
+        wait_for(lambda: len(events) == 2)
+    assert events == ["addresses", "file systems"]
 
 
 def test_a_slow_agent_keeps_its_figures(monkeypatch):

@@ -1,11 +1,11 @@
 """Fetch data from inside guests: IP addresses and, for VMs, file system usage.
 
-CDs, read-only images such as snaps, FreeBSD's pseudo file systems, and Windows volumes without a
+CDs, read-only images such as snaps, the pseudo file systems of BSD, and Windows volumes without a
 drive letter or mount point are ignored.
 """
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address, ip_network
 
 from ...models import FileSystem, Machine, ProxmoxError
@@ -37,9 +37,13 @@ INTERNAL_NETWORK = ip_network("192.0.0.0/29")
 WARP_INTERFACE, SHARED_WARP_ADDRESS = "CloudflareWARP", "172.16.0.2"
 VLAN_INTERFACE_PATTERN = re.compile(r"\.\d|vlan", re.IGNORECASE)  # Examples: eth0.20, vlan20
 READ_ONLY_FILE_SYSTEMS = ("cd9660", "cdfs", "erofs", "iso9660", "squashfs", "udf")
-PSEUDO_FILE_SYSTEMS = ("devfs", "fdescfs", "linprocfs", "linsysfs", "procfs")  # of FreeBSD
+PSEUDO_FILE_SYSTEMS = ("devfs", "fdescfs", "kernfs", "linprocfs", "linsysfs", "procfs", "ptyfs")
 ALWAYS_FULL_FILE_SYSTEMS = READ_ONLY_FILE_SYSTEMS + PSEUDO_FILE_SYSTEMS
 WINDOWS_RESERVED_PARTITION = "System Reserved"  # for boot and recovery; always nearly full
+NEEDS_VM_MONITOR = (
+    "Proxmox VE 8 shows a VM's addresses and disk usage only with VM.Monitor, which also allows "
+    "running commands in guests"
+)
 
 type AddressResponses = dict[int, tuple[str, ...] | ProxmoxError]  # by vm_id
 type FileSystemResponses = dict[int, list[FileSystem] | ProxmoxError]  # by vm_id
@@ -136,11 +140,19 @@ def has_answered(response: tuple[str, ...] | ProxmoxError) -> bool:
     return isinstance(response, tuple) or response.status == REFUSED
 
 
-def fetch_file_systems(reader: ClusterReader, vms: Iterable[Machine]) -> FileSystemResponses:
-    """Fetch the file systems of VMs that `fetch_quiescing_risks` has not named."""
-    return reader.fetch_many(
-        {vm.vm_id: _build_query(vm, "get-fsinfo", parse_file_systems) for vm in vms}
-    )
+def lacks_vm_monitor(error: ProxmoxError) -> bool:
+    return "VM.Monitor" in error.detail
+
+
+def fetch_file_systems(reader: ClusterReader, vms: Collection[Machine]) -> FileSystemResponses:
+    """Ask each VM's guest agent. A VM that may be quiesced gets an error that says so instead."""
+    skipped = fetch_quiescing_risks(reader, vms)
+    queries = {
+        vm.vm_id: _build_query(vm, "get-fsinfo", parse_file_systems)
+        for vm in vms
+        if vm.vm_id not in skipped
+    }
+    return {**reader.fetch_many(queries), **skipped}
 
 
 def parse_addresses(interfaces: object) -> MacsByAddress:
@@ -187,17 +199,23 @@ def parse_file_systems(file_systems: object) -> list[FileSystem]:
     A device with several mount points is listed once, under the shortest path. Old guest agents
     report no sizes, so their file systems are omitted. A refusal gives an empty list.
     """
+    rows = _parse_agent_rows(file_systems)
+    root_images = {str(row["name"]) for row in rows if _is_root_image(row)}
     by_device: dict[str, FileSystem] = {}
-    for row in sorted(
-        _parse_agent_rows(file_systems), key=lambda row: len(str(row.get("mountpoint")))
-    ):
+    for row in sorted(rows, key=lambda row: len(str(row.get("mountpoint")))):
         mountpoint = sanitize(row.get("mountpoint"), 80)
+        device = str(row.get("name") or mountpoint)
         used = parse_int(row.get("used-bytes"))
         total = parse_int(row.get("total-bytes"))
         is_always_full = str(row.get("type")).lower() in ALWAYS_FULL_FILE_SYSTEMS
-        if is_always_full or mountpoint == WINDOWS_RESERVED_PARTITION:
+        if is_always_full or device in root_images or mountpoint == WINDOWS_RESERVED_PARTITION:
             continue
         if used is not None and total:
-            device = str(row.get("name") or mountpoint)
             by_device.setdefault(device, FileSystem(mountpoint, used, total))
     return list(by_device.values())
+
+
+def _is_root_image(row: Row) -> bool:
+    """Kairos mounts such an image read-only, which a guest agent does not show."""
+    is_on_loop_device = str(row.get("name")).startswith("loop")
+    return is_on_loop_device and row.get("type") == "ext2" and row.get("mountpoint") == "/"

@@ -21,7 +21,7 @@ from ...text.formatting import inflect
 from ...text.names import format_names_or_ids, format_storage_names
 from ...text.sanitize import quote
 from ...transport.endpoints import CLUSTER_STATUS
-from ...transport.errors import MayBeQuiescedError, is_timeout
+from ...transport.errors import LockUnknownError, MayBeQuiescedError, is_timeout
 from ...transport.gaps import NO_RESPONSE, TIMEOUT_ADVICE
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig, is_configured_for
@@ -65,7 +65,7 @@ def fetch_served_storages(
     after the call's other requests, and without `may_ask_guests` if the node may lack workers.
 
     If a storage has no match, the guests with an unknown address are a gap. Without
-    `reports_missing_agents`, only those count that responded late or may be frozen.
+    `reports_missing_agents`, only those count that responded late or could not be asked.
     """
     guests = [machine for machine in machines if machine.runs]
     if not guests:
@@ -159,6 +159,8 @@ def _record_unknown_addresses(
             reasons[guest.vm_id] = NO_RESPONSE
         elif isinstance(response, MayBeQuiescedError):
             reasons[guest.vm_id] = MAY_BE_QUIESCED
+        elif isinstance(response, LockUnknownError):
+            reasons[guest.vm_id] = response.cause
         elif reports_missing_agents and not probe_addresses_known(reader, guest, response):
             reasons[guest.vm_id] = NO_ADDRESS
     unknown = [guest for guest in guests if guest.vm_id in reasons]

@@ -142,7 +142,7 @@ def _format_date(storage: Storage, growth: UsageGrowth) -> str:
     text = f"full {when} if that {'resumes' if growth.level_days else 'continues'}"
     rate = growth.assumed_per_day
     is_as_measured = math.isclose(rate, growth.amount / growth.days, rel_tol=SAME_RATE_RATIO)
-    if growth.level_days or not is_as_measured:
+    if days and (growth.level_days or not is_as_measured):
         rate, period = (7 * rate, "week") if growth.is_in_steps else (rate, "day")
         text += f" at {format_bytes(rate)} a {period}"
     return f"{text}, or sooner during a backup" if days and growth.can_fill_during_backup else text

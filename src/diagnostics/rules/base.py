@@ -33,7 +33,7 @@ from ...cluster.storage.storages import (
 from ...cluster.storage.thin_pools import THIN_POOLS
 from ...cluster.storage.unlisted_disks import get_cached_disk_lists
 from ...cluster.tasks.task_lists import TaskHistory
-from ...models import Machine, Node, ProxmoxError
+from ...models import Machine, Node, ProxmoxError, Storage
 from ...text.formatting import format_repeat_count
 from ...text.names import format_storage_names
 from ...text.times import TimeFormatter
@@ -301,6 +301,7 @@ class Finding(NamedTuple):
     `storages` are the storages that a finding of Topic.STORAGE concerns, including ROOT_DISK and
     the results of `identify_pool`. `suspects` are those that it may concern, because they cannot be
     traced to their disks. `machines` are those that it concerns whichever storages they use.
+    `unexplained_storages` are those in a finding on space whose guests it does not name yet.
     """
 
     severity: Severity
@@ -309,6 +310,7 @@ class Finding(NamedTuple):
     storages: NodeStorages = ()
     suspects: NodeStorages = ()
     machines: Sequence[Machine] = ()
+    unexplained_storages: Sequence[Storage] = ()
     may_be_cut: bool = True  # False if a part of its advice would do harm
     rule: Rule | None = None  # filled in by `run_rules`
 

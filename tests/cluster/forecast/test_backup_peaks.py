@@ -94,7 +94,7 @@ def test_a_storage_is_dated_by_its_peak(replay, step, case):
     answer = replay(*fill(step, *parts))
     (problem,) = list_space_problems(answer)
     assert problem.startswith(level)
-    assert "That date is for a recurring peak" in problem
+    assert f"That {'date' if days else 'forecast'} is for a recurring peak" in problem
     row = find_storage(answer, "usb")
     assert (row["full_in_days"], row["usage_trend"]) == (days, "growing")
     assert not row.get("past_usage")

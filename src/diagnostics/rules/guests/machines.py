@@ -88,8 +88,11 @@ def check_root_disk_usage(context: RuleContext) -> Iterator[Finding]:
     return check_file_systems(context.fetch_machines())
 
 
-def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
-    """Report the machines whose fullest known file system is nearly full."""
+def check_file_systems(machines: list[Machine], note: str = "") -> Iterator[Finding]:
+    """Report the machines whose fullest known file system is nearly full.
+
+    A `note` replaces the one for the type of guest.
+    """
     full = [
         (m, disk) for m in machines if (disk := m.fullest_file_system) and disk.fullness >= FULL
     ]
@@ -100,7 +103,7 @@ def check_file_systems(machines: list[Machine]) -> Iterator[Finding]:
             problem = f"have a nearly full {_format_file_system(mountpoint)}"
             details = (f"at {format_percent(disk.fullness)}" for _, disk in group)
             text = describe_shared_problem([machine for machine, _ in group], problem, details)
-        yield Finding(Severity.WARNING, f"{text} {FULL_FILE_SYSTEM_NOTES[guest_type]}")
+        yield Finding(Severity.WARNING, f"{text} {note or FULL_FILE_SYSTEM_NOTES[guest_type]}")
 
 
 def describe_full_file_system(machine: Machine, file_system: FileSystem) -> str:

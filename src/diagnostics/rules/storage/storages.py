@@ -3,6 +3,7 @@
 - A storage gets a notice if its forecast is within 30 days, and a warning within 7 days or at 90%
   (except thick LVM). It is critical if it can hold guest disks and has no room left.
 - From 85%, a storage without such a finding gets an observation in the overview (except thick LVM).
+  `space_users` adds the guests that have its space to the overview's line.
 - A storage that lost more free space on each of the last two days than it has left counts as full
   within a day.
 - A root disk gets a warning at 90%. It is critical at 99.5%, or with no room left.
@@ -15,7 +16,6 @@ special vdev. A forecast for a pool's root dataset also appears for the containe
 the pool.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
 
 from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
@@ -30,7 +30,7 @@ from ....cluster.disks.zfs_pools import (
 from ....cluster.forecast.backup_peaks import BackupPeak
 from ....cluster.forecast.forecasts import Forecast, has_good_news
 from ....cluster.guests.bind_mounts import fetch_mounted_storages
-from ....cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ....cluster.guests.config import fetch_configs
 from ....cluster.guests.volumes import VolumeKind
 from ....cluster.storage.shared_space import (
     ROOT_DISK,
@@ -54,12 +54,11 @@ from ....cluster.storage.thin_pools import (
     fetch_storages_on_thin_pool,
     fetch_thin_pools,
 )
-from ....models import FULL, Machine, Storage
+from ....models import FULL, Storage
 from ....text.formatting import (
     format_bytes,
     format_percent,
     join_present,
-    join_truncated,
     join_with_and,
 )
 from ....text.names import format_storage_names
@@ -72,14 +71,12 @@ from ...explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ...explanations.storages import describe_forecast, format_free_space, format_usage_trend
 from ..backups.backup_outcomes import find_failures_without_room
 from ..base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, identify_pool
-from .discard import explain_missing_discard
 from .shortages import Shortage, fetch_shortages
+from .space_users import explain_space_users
 
-MAX_MACHINES_LISTED = 3
 EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below its storage's usage
 # A storage can still hold disks that no configuration lists, such as those of a destroyed guest.
 NO_CONFIGURED_DISKS = "No guest's configuration has a disk on it."
-NO_DISK_CONTENT = "It allows no guest disks."
 NEW_JOB_ADVICE = (
     "If a backup job is new, pruning may end its growth, so check whether its retention fits."
 )
@@ -122,7 +119,8 @@ def check_storage_usage(context: RuleContext) -> Iterator[Finding]:
 def _check_observed(context: RuleContext, shortages: list[Shortage]) -> Iterator[Finding]:
     for shortage in _fetch_without_false_comfort(context, shortages):
         if not _probe_on_failed_thin_pool(context.reader, shortage.storages[0]):
-            yield Finding(Severity.INFO, _describe_usage(shortage.storages))
+            group = shortage.storages
+            yield Finding(Severity.INFO, _describe_usage(group), unexplained_storages=group)
 
 
 def _fetch_without_false_comfort(context: RuleContext, shortages: list[Shortage]) -> list[Shortage]:
@@ -191,12 +189,15 @@ def _build_pool_finding(
     exhausted = {storage.storage for storage in members if has_run_out(storage)}
     if with_room := [s for s in _add_root_disk(pool, members) if s.storage not in exhausted]:
         sentences.append(describe_effects(with_room))
+    all_explained = []
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
         sentences += [_describe_usage(group), *_describe_forecast(shortage)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, _choose_subject(shortage)))
-        sentences += _explain_contents(context, group, shortage.forecast)
+        explained = _list_explained(context, shortage._replace(storages=group))
+        sentences += explain_space_users(context, explained)
+        all_explained += explained
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
@@ -204,6 +205,7 @@ def _build_pool_finding(
         min([severity, *(shortage.severity for shortage in shortages)]),
         " ".join(sentences),
         storages=[*list_node_storages(storages), identify_pool(pool.node, pool.name)],
+        unexplained_storages=() if any(map(holds_guest_disks, all_explained)) else members,
     )
 
 
@@ -217,18 +219,22 @@ def _add_root_disk(pool: ZfsPoolUsage, members: list[Storage]) -> list[Storage]:
 def _build_storage_finding(
     context: RuleContext, shortage: Shortage, all_storages: list[Storage]
 ) -> Finding:
-    severity, group, forecast = shortage
+    severity, group, _ = shortage
+    explained = _list_explained(context, shortage)
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
     is_unused = _probe_unused_by_guests(context, group)
     sentences = [
         _describe_usage(group),
         *_describe_forecast(shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
-        *([NO_CONFIGURED_DISKS] if is_unused else _explain_contents(context, group, forecast)),
+        *([NO_CONFIGURED_DISKS] if is_unused else explain_space_users(context, explained)),
         *_explain_emptier_pool(context.reader, group),
         _explain_next_step(context, shortage, all_storages),
     ]
-    return Finding(severity, " ".join(sentences), storages=storages)
+    unexplained = () if any(map(holds_guest_disks, explained)) else group
+    return Finding(
+        severity, " ".join(sentences), storages=storages, unexplained_storages=unexplained
+    )
 
 
 def _explain_emptier_pool(reader: ClusterReader, group: list[Storage]) -> Iterator[str]:
@@ -325,16 +331,16 @@ def _omit_mere_sharers(group: list[Storage]) -> list[Storage]:
     return [first, *(storage for storage in others if storage.is_full)]
 
 
-def _explain_contents(context: RuleContext, group: list[Storage], forecast: Forecast) -> list[str]:
-    """Say what a space holds.
+def _list_explained(context: RuleContext, shortage: Shortage) -> list[Storage]:
+    """Return the storages whose contents a finding describes.
 
-    The largest disks are named if it is nearly full, and by list_storage also if its own usage
+    The largest disks are named if a space is nearly full, and by list_storage also if its own usage
     fills it up, because naming them takes a request for each machine.
     """
+    _, group, forecast = shortage
     if not (group[0].is_full or (context.is_storage_list and not forecast.is_filled_by_others)):
         return []
-    holders = _omit_mere_sharers(group) if _find_zfs_storage(group) else group
-    return _explain_space_usage(context, holders)
+    return _omit_mere_sharers(group) if _find_zfs_storage(group) else group
 
 
 def _describe_usage(group: list[Storage]) -> str:
@@ -377,7 +383,7 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
     if shortage.has_date_of_sharer:
         yield describe_forecast(forecast.storage, is_subject=False)
     if forecast.peak:
-        yield _describe_peak(forecast.peak)
+        yield _describe_peak(forecast.peak, has_date=bool(forecast.storage.full_in_days))
     if forecast.growing_sharer:
         yield f"Most of the growth is on storage {quote(forecast.growing_sharer)}."
     elif forecast.is_filled_by_others and not shortage.has_date_of_sharer:
@@ -403,70 +409,14 @@ def _choose_subject(shortage: Shortage) -> str:
     return "" if names_another else shortage.storages[0].storage
 
 
-def _describe_peak(peak: BackupPeak) -> str:
+def _describe_peak(peak: BackupPeak, has_date: bool) -> str:
     """The RRD data does not show what causes a peak, so a backup is only the example."""
+    subject = "That date" if has_date else "That forecast"
     return (
-        f"That date is for a recurring peak: storage {quote(peak.storage.storage)} has "
+        f"{subject} is for a recurring peak: storage {quote(peak.storage.storage)} has "
         f"{format_free_space(peak.storage)} free, and temporarily needs about "
         f"{format_bytes(peak.swing)}, as when a backup is written before the old one is pruned."
     )
-
-
-def _explain_space_usage(context: RuleContext, group: list[Storage]) -> list[str]:
-    """Name the largest guest disks on a full file system, and the VMs without discard."""
-    names = {storage.storage for storage in group if holds_guest_disks(storage)}
-    if not names:
-        return [] if "backup" in group[0].content else [NO_DISK_CONTENT]
-    if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
-        return ["list_storage names its largest disks."]
-    machines = [
-        machine
-        for machine in context.fetch_all_machines()
-        if machine.node in group[0].nodes and machine.status != "unknown"
-    ]
-    return [
-        *_explain_largest_disks(context.reader, machines, names),
-        *explain_missing_discard(context.reader, machines, group),
-    ]
-
-
-def _explain_largest_disks(
-    reader: ClusterReader, machines: list[Machine], storages: set[str]
-) -> list[str]:
-    """Name the largest guest disks and the unused guest disks on the given storages."""
-    # The sizes come from the configurations. To see actual disk usage and backup files, a token
-    # needs write access to the storage content.
-    sizes_by_machine: dict[str, list[int]] = defaultdict(list)
-    unused = []
-    with_snapshots = []
-    for machine, config in fetch_machines_with_configs(reader, machines):
-        for volume in config.volumes:
-            if volume.storage not in storages:
-                continue
-            if volume.kind is VolumeKind.UNUSED:
-                unused.append(f"{volume.option} of {machine.short}")
-            elif volume.kind is VolumeKind.DISK and volume.size:
-                sizes_by_machine[machine.short].append(volume.size)
-        if config.has_snapshots and storages.intersection(config.storages):
-            with_snapshots.append(machine.short)
-    ranking = sorted(sizes_by_machine.items(), key=lambda item: -sum(item[1]))
-    sentences = []
-    if unused:
-        sentences.append(
-            f"Disks of unknown size that their owners list as unused: {join_truncated(unused)}. "
-            "Before removing one, check that no other guest has it attached."
-        )
-    if ranking:
-        largest = (_format_disks(name, sizes) for name, sizes in ranking[:MAX_MACHINES_LISTED])
-        sentences.append(f"Largest disks by configured size: {', '.join(largest)}.")
-    if with_snapshots:
-        sentences.append(f"Machines with snapshots: {join_truncated(with_snapshots)}.")
-    return sentences
-
-
-def _format_disks(machine: str, sizes: list[int]) -> str:
-    text = f"{machine} {format_bytes(sum(sizes))}"
-    return f"{text} in {len(sizes)} disks" if len(sizes) > 1 else text
 
 
 RULES = (

@@ -110,7 +110,7 @@ def test_a_full_storage_keeps_its_warning_in_a_pool_that_has_only_a_notice(list_
     (problem,) = list_problems("full-by-reservations", allocate("tank", 86))
     assert problem.startswith('WARNING: ZFS pool "tank" on pve is 86% full.')
     assert 'It holds storages "backup", "tank".' in problem
-    assert "Largest disks by configured size: VM 102" in problem
+    assert "Largest disks by configured size, added up per machine: VM 102" in problem
 
 
 def test_a_pool_without_any_space_gives_one_critical_problem_for_its_root_disk(list_problems):

@@ -267,7 +267,7 @@ def test_a_full_thin_pool_is_critical(list_problems, call):
         'CRITICAL: Storage "local-lvm" on pve is 100% full. Its space has run out, so writes '
         "to guest disks on it fail (VMs pause, and containers can become read-only)."
     )
-    assert "size: VM 101 (db) 104.0 GiB in 2 disks, VM 100 (web) 4.0 GiB, CT 200" in problem
+    assert "per machine: VM 101 (db) 104.0 GiB, VM 100 (web) 4.0 GiB, CT 200" in problem
     assert "lvextend" in problem
 
 

@@ -4,10 +4,13 @@ Sizes are in GiB, and a function such as `used_at` maps an age in seconds to a s
 """
 
 import re
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
+from src.diagnostics.explanations.storages import describe_forecast
+from tests.support.changing_cluster import new_client
 from tests.support.overrides import set_storage
 from tests.support.storage_series import (
     GIB,
@@ -154,3 +157,18 @@ def test_pruning_is_not_mentioned_if_other_data_takes_the_space(replay, step):
     (problem,) = list_space_problems(replay(*state, set_storage("usb", content="backup")))
     assert "check what else uses the space" in problem
     assert "pruning" not in problem
+
+
+@pytest.mark.parametrize(
+    ("days", "outlook"),
+    [
+        (0, "full within a day if that continues."),
+        (2, "full in about 2 days if that continues at 28.0 MiB a day, or sooner during a backup."),
+    ],
+)
+def test_only_a_later_date_has_the_assumed_rate(replay, step, days, outlook):
+    replay(*fill("usb", 1000, lambda age: 870 - 29 * age / DAY, step))
+    (storage,) = (s for s in new_client().get_all_storage() if s.storage == "usb")
+    growth = replace(storage.growth, assumed_per_day=28 << 20)
+    storage = replace(storage, full_in_days=days, growth=growth)
+    assert describe_forecast(storage, is_subject=True).endswith(outlook)

@@ -575,7 +575,10 @@ def test_logs_that_hang_do_not_block_the_configurations(proxmox, monkeypatch):
     finally:
         released.set()
     assert "backups: no response in time" in text
-    assert "Largest disks by configured size: VM 100 (name unknown) 90.0 GiB" in text
+    assert (
+        "Largest disks by configured size, added up per machine: VM 100 (name unknown) 90.0 GiB"
+        in text
+    )
 
 
 def test_the_observation_does_not_call_a_storage_without_room_steady(monkeypatch):

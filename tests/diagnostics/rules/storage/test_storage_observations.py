@@ -29,7 +29,8 @@ def list_observed(answer):
 )
 def test_a_storage_is_observed_from_85_percent(monkeypatch, used, daily_growth, ending):
     answer = replay_host(monkeypatch, *fill("local-lvm", used, daily_growth))
-    assert list_observed(answer) == [f'Storage "local-lvm" on pve is {ending}']
+    (observation,) = list_observed(answer)
+    assert observation.startswith(f'Storage "local-lvm" on pve is {ending} Largest disks')
     assert not list_space_problems(answer)
 
 

@@ -203,7 +203,8 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         "will be full in about 15 days if that continues. When its space runs out, writes to "
         "guest disks on it will fail (VMs pause, and containers can become read-only)."
     )
-    assert f"{forecast} Largest disks by configured size: VM 100 (web) 32.0 GiB." in text
+    largest = "Largest disks by configured size, added up per machine: VM 100 (web) 32.0 GiB."
+    assert f"{forecast} {largest}" in text
     assert f"{forecast} If vgs on pve1 shows" in call_tool("list_infrastructure").text
 
 

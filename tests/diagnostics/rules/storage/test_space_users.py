@@ -1,0 +1,125 @@
+"""Test that the overview says who has a storage's space from 85%. Sizes are in GiB."""
+
+import pytest
+
+from tests.support.faults import delay_response
+from tests.support.overrides import set_resource, set_response, set_row, set_storage
+from tests.support.replay import record_requests
+from tests.support.shared_pools import allocate, replay_pools, share_space
+from tests.support.storage_series import STEPS, replay_host, set_history
+from tests.support.tasks import DAY
+
+CONFIG = "/nodes/pve/qemu/100/config?current=1"
+TEMPLATE_CONFIG = "/nodes/pve/qemu/900/config"
+USERS = "Disks of unknown size"  # the first of the sentences
+FAILURE = None, 500, "got timeout"
+
+
+def fill(used, daily_growth=0):
+    return set_history("local-lvm", lambda age: (1000, used - daily_growth * age / DAY))
+
+
+def configure(storage):
+    disks = {"scsi0": f"{storage}:vm-100-disk-0,size=900G", "unused0": f"{storage}:vm-100-disk-1"}
+    return set_response(CONFIG, disks | {"parent": "before"})
+
+
+def add_vms(ids, **fields):
+    fields |= {"type": "qemu", "node": "pve", "status": "stopped"}
+    return [set_resource(f"qemu/{vm_id}", vmid=vm_id, name="vm", **fields) for vm_id in ids]
+
+
+def list_lines(answer, storage="local-lvm"):
+    lines = answer.data["attention"] + answer.data["observations"]
+    return [line for line in lines if f'"{storage}"' in line]
+
+
+@pytest.fixture
+def overview(monkeypatch):
+    template = add_vms([900], template=1)
+    return lambda *state: replay_host(monkeypatch, configure("local-lvm"), *template, *state)
+
+
+@pytest.mark.parametrize(
+    ("state", "beginning"),
+    [(fill(850), "Storage"), (fill(870, 10), "NOTICE"), (fill(899, 20), "WARNING")],
+    ids=["an observation", "a distant date", "a near date"],
+)
+def test_the_line_ends_with_the_sentences_of_the_warning_at_90_percent(overview, state, beginning):
+    (warning,) = list_lines(overview(*fill(900)))
+    sentences = warning[warning.index(USERS) : warning.index(" If vgs")]
+    assert all(words in sentences for words in ("Largest disks", "snapshots", "Discard is off"))
+    assert warning.count("Largest disks") == 1
+    (line,) = list_lines(overview(*state))
+    assert line.startswith(beginning)
+    assert line.endswith(f". {sentences}")
+
+
+QUIET_STATES = {
+    "under 85%": fill(840, 10),
+    "thick LVM": [*fill(870, 10), set_storage("local-lvm", type="lvm")],
+    "no guest disks": [set_storage("local-lvm", type="dir", content="iso")],
+    "over 30 guests": add_vms(range(500, 530)),
+    "over 30 templates": add_vms(range(500, 530), template=1),
+    "an earlier timeout": [delay_response("/nodes/pve/services", 60)],
+    "an unreachable node": [
+        set_row("/nodes", "node", "pve2", status="online"),
+        set_response("/nodes/pve2/status", None, 595, "No route to host"),
+    ],
+    "a guest's configuration fails": [set_response(CONFIG, *FAILURE)],
+}
+
+
+@pytest.mark.parametrize("state", QUIET_STATES)
+def test_the_line_stays_as_it_is_without_complete_evidence(overview, state):
+    (line,) = list_lines(overview(*fill(870), *QUIET_STATES[state]))
+    assert "% full" in line
+    assert not any(words in line for words in (USERS, "Largest disks", "Discard", "allows no"))
+
+
+@pytest.mark.parametrize(
+    "fault", [set_response(TEMPLATE_CONFIG, *FAILURE), delay_response(TEMPLATE_CONFIG, 60)]
+)
+def test_a_remaining_configuration_that_fails_adds_neither_names_nor_a_gap(overview, fault):
+    answer = overview(*fill(870), fault)
+    assert "Largest disks" not in answer.text
+    assert answer.data["not_seen"] == overview(*fill(870)).data["not_seen"]
+
+
+def test_the_remaining_configurations_are_read_after_the_checks_inside_guests(
+    overview, monkeypatch
+):
+    urls = record_requests(monkeypatch)
+    overview(*fill(870))
+    last_visit = max(n for n, url in enumerate(urls) if url.endswith("/status/current"))
+    assert any(url.endswith(TEMPLATE_CONFIG) for url in urls[last_visit:])
+
+
+def replay_rpool(monkeypatch, *state, backups=10, disks=870):
+    usages = {"local": lambda _: backups, "local-zfs": lambda _: disks}
+    space = allocate("rpool", 86), *share_space(lambda _: 130, usages, STEPS[0])
+    metrics = set_response("/nodes/pve/rrddata?timeframe=hour", [])  # the recorded request failed
+    answer = replay_pools(monkeypatch, *space, metrics, configure("local-zfs"), *state)
+    (line,) = (line for line in list_lines(answer, "rpool") if "is 86% full" in line)
+    return line
+
+
+@pytest.mark.parametrize(
+    ("backups", "disks", "count"), [(10, 870, 1), (2000, 870, 1), (10, 2000, 1), (870, 600, 0)]
+)
+def test_a_pools_finding_names_the_users_of_its_filling_storage_once(
+    monkeypatch, backups, disks, count
+):
+    line = replay_rpool(monkeypatch, backups=backups, disks=disks)
+    assert line.count("Largest disks by configured size, added up per machine: VM 100") == count
+    assert "Only the disks on" not in line
+
+
+def test_a_pools_finding_says_if_the_names_omit_an_emptier_storage(monkeypatch):
+    line = replay_rpool(monkeypatch, set_storage("local", content="images,backup"))
+    assert line.endswith('Only the disks on storage "local-zfs" are considered here.')
+
+
+def test_a_failed_pool_gets_no_names(monkeypatch):
+    failure = set_row("/nodes/pve/disks/zfs", "name", "rpool", health="SUSPENDED")
+    assert "Largest disks" not in replay_rpool(monkeypatch, failure)
