@@ -14,14 +14,15 @@ from ....cluster.guests.config_search import (
 )
 from ....cluster.nodes.host_network import HOST_NETWORK, NETWORK_GAP_LABEL, fetch_host_network
 from ....models import Machine
-from ....text.formatting import inflect, join_with_and
+from ....text.formatting import inflect, join_truncated, join_with_and
 from ....text.names import format_names_or_count
 from ....transport.endpoints import NODE_STATUS
 from ....transport.node_versions import parse_node_version
 from ..base import Finding, Rule, RuleContext, Severity, Topic
 
 CARDS_GAP_LABEL = "network cards of bridges"
-GUESTS_GAP_LABEL = "guests that may use a bridge for which Proxmox found no card"
+
+type NodeBridge = tuple[str, str]  # the names of a node and of its bridge
 
 
 def check_pending_network_changes(context: RuleContext) -> Iterator[Finding]:
@@ -47,7 +48,7 @@ def check_bridges(context: RuleContext) -> Iterator[Finding]:
     }
     if not missing_cards:
         return
-    configs = _fetch_running_guests(context, {node for node, _ in missing_cards})
+    configs = _fetch_running_guests(context, missing_cards.keys())
     for (node, bridge), cards in missing_cards.items():
         guests = [
             guest
@@ -73,13 +74,21 @@ def _fetch_missing_cards(context: RuleContext, node: str) -> dict[str, list[str]
     return {}
 
 
-def _fetch_running_guests(context: RuleContext, nodes: Collection[str]) -> GuestConfigs:
+def _fetch_running_guests(context: RuleContext, bridges: Collection[NodeBridge]) -> GuestConfigs:
     """A list with details reads all of its configurations anyway, so it has no limit."""
+    nodes = {node for node, _ in bridges}
     guests = [m for m in context.fetch_machines() if m.node in nodes and m.runs and not m.is_off]
     searched = guests if context.has_details else guests[:MAX_CONFIG_LOOKUPS]
-    configs = fetch_configs_in_pairs(context.reader, searched, GUESTS_GAP_LABEL)
-    record_unchecked_guests(context.reader, GUESTS_GAP_LABEL, guests, configs)
+    gap_label = _format_guests_gap_label(bridges)
+    configs = fetch_configs_in_pairs(context.reader, searched, gap_label)
+    record_unchecked_guests(context.reader, gap_label, guests, configs)
     return configs
+
+
+def _format_guests_gap_label(bridges: Collection[NodeBridge]) -> str:
+    names = join_truncated(f"{bridge} on {node}" for node, bridge in bridges)
+    noun = inflect(bridges, "bridge", "bridges")
+    return f"guests that may use {noun} {names} (Proxmox found no network card for the {noun})"
 
 
 def _describe_bridge(node: str, bridge: str, cards: list[str], guests: list[Machine]) -> str:

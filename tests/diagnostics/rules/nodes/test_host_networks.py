@@ -210,14 +210,37 @@ def test_only_30_configurations_are_searched_and_the_rest_are_a_gap(ask):
     answer = ask(*LOST_CARD, add_containers(40))
     (problem,) = list_network_problems(answer)
     assert "so 27 machines may be cut off" in problem  # three VMs are on other bridges
-    assert "for which Proxmox found no card: only 30 of 4" in answer.text
+    assert (
+        "guests that may use bridge vmbr1 on pve1 (Proxmox found no network card for the bridge): "
+        "only 30 of 4"
+    ) in answer.text
+
+
+def test_the_gap_names_each_bridge_without_a_card(ask):
+    other_node = set_response("/nodes/pve2/network", [MISSING, bridge("enp1s0f0")])
+    assert (
+        "guests that may use bridges vmbr1 on pve1, vmbr1 on pve2 (Proxmox found no network card "
+        "for the bridges): only 30 of 4"
+    ) in ask(*LOST_CARD, other_node, add_containers(40)).text
+
+
+def test_the_long_name_of_a_missing_card_is_shortened(ask):
+    name = "n" * 500
+    (problem,) = ask(set_rows(bridge(name), card(name)), connect()).data["attention"]
+    assert f"is set to use {'n' * 61}...{'n' * 64}, so " in problem
+
+
+def test_the_long_name_of_a_bridge_is_shortened(ask):
+    long_bridge = bridge("enp1s0f0") | {"iface": "b" * 500}
+    text = ask(set_rows(long_bridge), add_containers(40)).text
+    assert f"may use bridge {'b' * 61}...{'b' * 64} on pve1 " in text
 
 
 def test_a_list_with_details_judges_all_of_its_guests(ask):
     answer = ask(*LOST_CARD, add_containers(40), **DETAILS)
     (problem,) = list_network_problems(answer)
     assert "41 machines" in problem
-    assert "found no card" not in answer.text
+    assert "guests that may use" not in answer.text
 
 
 @pytest.mark.parametrize("call", [OVERVIEW, LOOKUP])
