@@ -38,3 +38,10 @@ def test_jobs_without_an_id_are_told_apart(monkeypatch):
     text = call_this_morning(monkeypatch, add_job_rows(*rows)).text
     assert 'Backup job "unnamed-1": directory "/mnt/3", keeps last 3.' in text
     assert 'Backup job "unnamed-2": directory "/mnt/7", keeps last 7.' in text
+
+
+@pytest.mark.parametrize("option", ["comment", "id"])
+def test_the_long_name_of_a_job_is_shortened(monkeypatch, option):
+    row = {option: "n" * 500, "dumpdir": "/mnt/usb", "all": 1, "maxfiles": 3}
+    text = call_this_morning(monkeypatch, add_job_rows(row)).text
+    assert f'Backup job "{"n" * 27}...{"n" * 30}": directory "/mnt/usb"' in text
