@@ -45,7 +45,8 @@ def test_the_demo_output_matches_the_readme_picture(patience: None) -> None:
     assert "VM 106 (build) on pve2 is running: the start took" in output
     assert "Running: disk move of VM 104 (erp) by anna@pve." in output
     assert (
-        'peaked at these levels or higher: "nas" on pve1 100% (first reached Sat 14:30), ' in output
+        'peaked at these levels or higher: "nas" on pve1 100% (peak first recorded Sat 14:30), '
+        in output
     )
     assert output.count("Figures that varied") == 1
     assert "matches (name 10.0.0.12): 1 running" in output

@@ -58,11 +58,11 @@ def test_the_true_figures_pass(case: Case) -> None:
 @pytest.mark.parametrize(
     ("true", "false"),
     [
-        ("pve1 13% (first", "pve1 14% (first"),
-        ("pve1 13% (first", "pve1 1% (first"),
-        ("reached Mon ", "reached Tue "),
-        ("reached Mon ", "reached Sun "),
-        ("first reached Mon ", "at the period's start, "),
+        ("pve1 13% (peak", "pve1 14% (peak"),
+        ("pve1 13% (peak", "pve1 1% (peak"),
+        ("recorded Mon ", "recorded Tue "),
+        ("recorded Mon ", "recorded Sun "),
+        ("peak first recorded Mon ", "at the period's start, "),
         ("pve1 40 min (began Tue", "pve1 10 min (began Mon"),
         ("began Tue 10:00", "began Tue 11:00"),
         ("began Tue 10:00", "began Tue 10:00, with errors"),

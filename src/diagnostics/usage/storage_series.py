@@ -53,8 +53,9 @@ def build_storage_series(
     has_varied = difference >= (MIN_DIFFERENCE_IF_FULL if is_full else MIN_DIFFERENCE)
 
     with_size = _may_show_other_disk(reader, record, highest)
-    is_later = highest.time > period.start
-    when = f"first reached {times.format(highest.time)}" if is_later else "at the period's start"
+    when = "at the period's start"
+    if highest.time > period.start:  # it can have been as full earlier, while it had no rows
+        when = f"peak first recorded {times.format(highest.time)}"
     remarks = join_present(has_varied and when, _describe_missing_rows(samples, period))
     summary = f"{record.label} {_build_cell(highest, with_size).text}"
     return Series(

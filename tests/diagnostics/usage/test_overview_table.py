@@ -155,7 +155,9 @@ def test_the_text_and_the_notes_have_the_sentences_and_the_table(week):
     week.set_io_wait("pve1", between("15", "18", iowait=0.08))
     answer = week.ask()
     entries = [
-        storage_sentence('"backups" on pve1 100% (first reached Wed 03:00), "a-disk" on pve1 31%'),
+        storage_sentence(
+            '"backups" on pve1 100% (peak first recorded Wed 03:00), "a-disk" on pve1 31%'
+        ),
         backup_sentence("pve1 1 h 4 min (began Tue 01:00), pve2 18 min"),
         """Figures that varied:
   day | highest use of "backups" on pve1 | longest backup task on pve1 | average IO wait on pve1
@@ -196,12 +198,13 @@ def test_a_storage_varies_by_5_points_or_by_2_from_90_percent(week, usual, highe
     week.add_storage("tank", filled("15", "16", highest), used=usual)
     text = "\n".join(week.read())
     assert f'"tank" on pve1 {highest}%' in text
-    assert ("first reached Tue 00:00" in text) is ("Figures that varied" in text) is has_varied
+    assert ("peak first recorded Tue 00:00" in text) is has_varied
+    assert ("Figures that varied" in text) is has_varied
 
 
 def test_the_time_is_that_of_the_first_row_with_the_percentage(week):
     week.add_storage("tank", filled("15", "15T06:00", 96.8), filled("15", "17", 97.2))
-    assert week.read()[0] == storage_sentence('"tank" on pve1 97% (first reached Tue 00:00)')
+    assert week.read()[0] == storage_sentence('"tank" on pve1 97% (peak first recorded Tue 00:00)')
 
 
 @pytest.mark.parametrize("since", ["2026-12-13", "2026-12-13 04:10"])
@@ -212,7 +215,7 @@ def test_a_storage_that_was_full_before_the_period_did_not_fill_at_its_start(wee
 
 def test_a_storage_that_is_full_in_its_first_row_has_the_time_if_that_is_later(week):
     week.add_storage("tank", between("01", "14"), filled("14", "15", 100))
-    assert "100% (first reached Mon 00:00, no data for " in week.read()[0]
+    assert "100% (peak first recorded Mon 00:00, no data for " in week.read()[0]
 
 
 def test_under_three_lines_give_a_time_but_no_table(week):
@@ -220,16 +223,24 @@ def test_under_three_lines_give_a_time_but_no_table(week):
     week.set_io_wait("pve1")
     week.add_storage("tank", filled("17T03:00", "17T03:30", 99))
     assert week.read(since="02:50", until="03:10") == [
-        storage_sentence('"tank" on pve1 99% (first reached 03:00)')
+        storage_sentence('"tank" on pve1 99% (peak first recorded 03:00)')
     ]
 
 
 def test_the_present_usage_counts_only_if_the_period_reaches_the_present(week):
     week.add_storage("tank")
     now_full = set_storage("tank", "pve1", used=97 * GIB)
-    assert week.read(now_full)[0] == storage_sentence('"tank" on pve1 97% (first reached 19:03)')
+    assert week.read(now_full)[0] == storage_sentence(
+        '"tank" on pve1 97% (peak first recorded 19:03)'
+    )
     assert week.read_column(now_full) == ["50%"] * 4 + ["97%"]
     assert week.read(now_full, until="1m") == [storage_sentence('"tank" on pve1 50%')]
+
+
+def test_a_storage_without_recent_rows_is_not_said_to_have_filled_just_now(week):
+    week.add_storage("tank", between("14", "18"))
+    sentence = week.read(set_storage("tank", "pve1", used=97 * GIB))[0]
+    assert "97% (peak first recorded 19:03, no data for " in sentence
 
 
 def test_a_row_with_an_enlargement_gives_only_a_lower_bound(week):
@@ -292,7 +303,7 @@ def test_a_time_without_rows_is_named_and_its_lines_are_joined(week):
     week.add_storage("tank", filled("14", "15", 70), between("15", "17"))
     assert week.read(until="2026-12-17 18:00") == [
         storage_sentence(
-            '"tank" on pve1 70% (first reached Mon 00:00, no data for 42% of the period)'
+            '"tank" on pve1 70% (peak first recorded Mon 00:00, no data for 42% of the period)'
         ),
         "Figures that varied:",
         'day | highest use of "tank" on pve1',
@@ -402,8 +413,8 @@ def test_a_storage_with_coarser_rows_than_the_period_says_by_how_much(ask):
     assert "Usage has a resolution of 30 min." in answer.text
     assert list_section(answer, TITLE)[:2] == [
         storage_sentence(
-            '"new" on pve1 80% (first reached Tue 23:30), "old" on pve2 70% (first reached Tue '
-            "03:00)"
+            '"new" on pve1 80% (peak first recorded Tue 23:30), '
+            '"old" on pve2 70% (peak first recorded Tue 03:00)'
         ),
         'For "old" on pve2, times and the edges of the period can be off by up to 3 h.',
     ]
@@ -497,9 +508,9 @@ def test_each_kind_has_three_columns_and_a_sentence_names_the_others(week):
     week.add_nightly_backups(5, 30, 30)
     sentence, _, _, heading, *_, others = week.read()
     assert sentence.startswith(
-        'Storages peaked at these levels or higher: "s11" on pve1 71% (first'
+        'Storages peaked at these levels or higher: "s11" on pve1 71% (peak'
     )
-    assert '"s2" on pve1 62% (first reached Tue 00:00) and 2 more. ' in sentence
+    assert '"s2" on pve1 62% (peak first recorded Tue 00:00) and 2 more. ' in sentence
     columns = [f'highest use of "s{number}" on pve1' for number in reversed(range(12))]
     assert heading == " | ".join(["day", *columns[:3], "longest backup task on pve1"])
     assert others == f"These varied too, but have no column: {', '.join(columns[3:])}."

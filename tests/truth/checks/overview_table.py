@@ -20,7 +20,7 @@ from tests.truth.proxmox.metrics import HEARTBEAT, STORAGE_SIZE
 STORAGE = r'"(?P<storage>\w+)" on (?P<node>pve\d)'
 STORAGE_ITEM = re.compile(
     rf"{STORAGE} (?P<percent>\d+)%"
-    r"(?: \((?:first reached (?P<time>[^,)]*)|(?P<start>at the period's start))?[^)]*\))?"
+    r"(?: \((?:peak first recorded (?P<time>[^,)]*)|(?P<start>at the period's start))?[^)]*\))?"
 )
 TASK = re.compile(
     r"(?P<minimum>at least )?(?P<duration>\d+ \w+(?: \d+ \w+)?)"
