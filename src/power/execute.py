@@ -320,7 +320,7 @@ def _build_post_error(request: PowerRequest, error: ProxmoxError) -> ProxmoxErro
     elif TASK_LIST_ERROR.search(error.detail):
         event = f"The task for the {request} began but was not recorded"
         if "No space left" in error.detail:
-            advice = f"The root disk of {machine.node} may be full. {advice}"
+            advice = f"{TASK_LOG_ADVICE.format(node=machine.node)} {advice}"
     elif error.status == 500 and error.detail in REPLACED_REASONS:
         event = f"The {request} got an error without a reason"
     else:

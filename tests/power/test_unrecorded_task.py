@@ -24,13 +24,15 @@ def start_vm(patch, **changes):
     return answer.text
 
 
-def test_a_start_on_a_full_root_disk_has_an_unknown_outcome(monkeypatch, caplog):
+def test_a_start_without_room_for_the_task_list_has_an_unknown_outcome(monkeypatch, caplog):
     caplog.set_level("INFO", "mcp-proxmox")
     text = start_vm(monkeypatch)
     assert "so the outcome is unknown: Proxmox may still carry it out" in text
     assert text.endswith(
-        'The root disk of pve may be full. Call list_machines(name="102") before you try again.'
+        "Node pve cannot write its task logs. Log in to it over SSH or at its console, and run "
+        'df -h /var/log and dmesg. Call list_machines(name="102") before you try again.'
     )
+    assert "root disk" not in text  # /var/log can be a file system of its own
     audit_lines = [line for line in caplog.messages if line.startswith("audit ")]
     assert "the outcome is unknown" in audit_lines[-1]
 
@@ -75,6 +77,7 @@ def test_only_an_error_about_the_task_list_follows_the_start(monkeypatch, reason
     assert ("the outcome is unknown" in text) is has_begun
     assert text.startswith("Proxmox did not carry out the start") is not has_begun
     assert "root disk" not in text
+    assert ("df -h /var/log" in text) is ("No space left" in reason)
 
 
 @pytest.mark.parametrize("words", ["output file", "file"], ids=["before 9.0.12", "since 9.0.12"])
