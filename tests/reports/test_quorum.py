@@ -39,6 +39,12 @@ def test_the_loss_of_the_qdevice_is_noticed_although_no_node_has_left(monkeypatc
     assert "may lose quorum" not in " ".join(overview["attention"])
 
 
+def test_a_reset_by_ha_directly_follows_the_loss_of_quorum(monkeypatch):
+    problem = replay_state(monkeypatch, QUORUM_LOST).data["attention"][0]
+    assert "NO QUORUM, so no machine can start. HA is about to reset pve1 " in problem
+    assert "pvecm expected 1 is safe only if the other nodes are powered off" in problem
+
+
 @pytest.mark.parametrize("tool", ["list_infrastructure", "list_machines"])
 @pytest.mark.parametrize(
     ("overrides", "alarm"),

@@ -23,7 +23,9 @@ from tests.support.transcripts import run_scenario
 def test_hanging_endpoints_are_awaited_concurrently(monkeypatch: Patch) -> None:
     slow = [delay_response(f"/nodes/pve2/{path}", 60) for path in ("apt/versions", "status")]
     answer, replay = run_scenario(infrastructure_scenario("", *slow), monkeypatch)
-    assert "node metrics, package upgrades, updates on pve2: no response in time" in answer.text
+    assert (
+        "node metrics, past package upgrades, updates on pve2: no response in time" in answer.text
+    )
     assert replay.clock.now < 11
 
 

@@ -29,7 +29,7 @@ from ...transport.node_versions import NodeVersion, parse_node_version
 from ...transport.reader import GRACE_TIMEOUT, ClusterReader
 from ...transport.values import Row, parse_bool, parse_int, parse_rows
 
-APT_GAP_LABEL = "package upgrades"
+APT_GAP_LABEL = "past package upgrades"
 FIRST_VERSION = (9, 2, 31)  # of pve-manager, on the node and on the node that we connect to
 TOO_OLD = f"APT's history needs pve-manager {'.'.join(map(str, FIRST_VERSION))} or later"
 RECENT_DAYS = 14

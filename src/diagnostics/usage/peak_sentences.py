@@ -38,11 +38,11 @@ LOAD_SUFFIXES = {
 
 
 def describe_other_peaks(peaks: list[Peak]) -> list[str]:
-    """Count the peaks that are not explained."""
+    """Count the peaks that the answer leaves out."""
     counts = Counter(peak.node for peak in peaks)
     by_node = join_truncated(f"{count} on {node}" for node, count in sorted(counts.items()))
     total = pluralize(len(peaks), "more peak")
-    line = f"Not explained: {total} ({by_node}). Ask for a shorter period to see them."
+    line = f"Not shown: {total} ({by_node}). Ask for a shorter period to see them."
     return [line] if peaks else []
 
 

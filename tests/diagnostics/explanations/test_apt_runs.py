@@ -350,7 +350,7 @@ def test_an_older_cluster_gets_a_gap_and_no_request(ask, monkeypatch, call):
     urls = record_requests(monkeypatch)
     answer = ask(set_versions(OLDER, "8.4.21", OLDER), **CALLS[call])
     where = " on pve1" if call in ("node", "lookup", "reboot") else ""
-    assert list_gaps(answer) == [f"package upgrades{where}: {TOO_OLD}"]
+    assert list_gaps(answer) == [f"past package upgrades{where}: {TOO_OLD}"]
     assert not [url for url in urls if "/apt/history" in url]
 
 
@@ -359,14 +359,14 @@ def test_the_gap_of_an_older_node_follows_the_calls_other_gaps(ask):
     failure = set_response("/nodes/pve1/apt/versions", None, 500, "got timeout")
     first, second, *_ = ask(set_versions(OLDER, OLDER, OLDER), failure).data["not_seen"]
     assert first.startswith("updates on pve1: ")
-    assert second == f"package upgrades: {TOO_OLD}"
+    assert second == f"past package upgrades: {TOO_OLD}"
 
 
 @pytest.mark.parametrize("call", ["recent", "overview", "all machines"])
 def test_a_mixed_cluster_names_the_nodes_that_cannot_be_read(ask, monkeypatch, call):
     urls = record_requests(monkeypatch)
     answer = ask(set_versions("10.0.1", OLDER, NEWER), add_run(7 * HOUR, "ceph"), **CALLS[call])
-    assert list_gaps(answer) == [f"package upgrades on pve2: {TOO_OLD}"]
+    assert list_gaps(answer) == [f"past package upgrades on pve2: {TOO_OLD}"]
     assert "APT logged changes to 1 package on pve1" in answer.text
     assert not [url for url in urls if "/pve2/apt/history" in url]
 
@@ -374,7 +374,7 @@ def test_a_mixed_cluster_names_the_nodes_that_cannot_be_read(ask, monkeypatch, c
 @pytest.mark.parametrize("call", [{"node": "pve2"}, EMPTY_PERIOD | {"name": "300"}], ids=str)
 def test_a_list_has_the_gap_of_its_own_node_only(ask, call):
     answer = ask(set_versions(NEWER, OLDER, OLDER), tool="list_machines", **call)
-    assert list_gaps(answer) == [f"package upgrades on pve2: {TOO_OLD}"]
+    assert list_gaps(answer) == [f"past package upgrades on pve2: {TOO_OLD}"]
 
 
 def test_an_unknown_version_of_the_serving_node_withholds_no_request(ask):
@@ -394,7 +394,7 @@ def test_a_call_that_is_out_of_time_waits_only_briefly(ask):
 def test_no_node_is_read_through_an_older_one(ask, monkeypatch):
     urls = record_requests(monkeypatch)
     assert list_gaps(ask(set_versions(OLDER, NEWER, NEWER))) == [
-        f"package upgrades: {TOO_OLD} on pve1, the node that this server connects to"
+        f"past package upgrades: {TOO_OLD} on pve1, the node that this server connects to"
     ]
     assert not [url for url in urls if "/apt/history" in url]
 
@@ -427,7 +427,7 @@ def test_a_late_or_failed_request_is_a_gap_and_only_ends_the_good_news(ask, call
     expected = ask(NEWER_CLUSTER, **CALLS[call]).text.splitlines()
     answer = ask(NEWER_CLUSTER, fault, **CALLS[call])
     (gap,) = list_gaps(answer)
-    assert gap.startswith("package upgrades on pve1: ")
+    assert gap.startswith("past package upgrades on pve1: ")
     changed = set(answer.text.splitlines()) ^ set(expected)
     assert {line for line in changed if "no updates" not in line} <= {f"- {gap}", "Not checked"}
     assert "no updates on pve1" not in answer.text  # the last run may have failed

@@ -465,7 +465,7 @@ def test_peak_explanations_are_limited_to_3_peaks_and_60_requests(call_and_track
     )
     *explained, rest = result.data["peaks"]
     assert len(explained) == 3
-    assert rest.startswith("Not explained: 2 more peaks (2 on pve1)")
+    assert rest.startswith("Not shown: 2 more peaks (2 on pve1)")
     assert (
         len(
             [path for path in call_and_track.paths if "/qemu/" in path and "timeframe=hour" in path]

@@ -412,9 +412,10 @@ def _describe_disk_problems(disk: Disk) -> str:
     problems = []
     if disk.health not in HEALTHY_SMART_STATES:
         problems.append(f"SMART status {quote(disk.health)}")
-    if disk.worn and disk.worn >= WORN_OUT_RATIO:
-        problems.append(f"used {format_percent(disk.worn)} of its rated life")
     problems += disk.smart_problems or ()
+    if disk.worn and disk.worn >= WORN_OUT_RATIO:
+        verb = "has used" if problems else "used"
+        problems.append(f"{verb} {format_percent(disk.worn)} of its rated life")
     text = f"Disk {disk.device} on {disk.node} has {' and '.join(problems)}."
     return f"{text} Its serial number is {disk.serial}." if disk.serial else text
 

@@ -34,13 +34,12 @@ def check_quorum(context: RuleContext) -> Iterator[Finding]:
     else:
         cause = "The cluster has NO QUORUM, so no machine can start."
         advice = f"Run pvecm status on a node. {FORCED_QUORUM_WARNING}"
-    text = f"{cause} {NO_QUORUM_EFFECTS} {advice}"
     if nodes := sorted(fetch_nodes_with_active_watchdog(reader)):
-        text += (
+        cause += (
             f" HA is about to reset {join_truncated(nodes)} and all machines there: an active "
             "watchdog does so after about a minute without quorum."
         )
-    yield Finding(Severity.CRITICAL, text)
+    yield Finding(Severity.CRITICAL, f"{cause} {NO_QUORUM_EFFECTS} {advice}")
 
 
 def check_qdevice(context: RuleContext) -> Iterator[Finding]:

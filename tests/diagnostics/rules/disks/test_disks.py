@@ -359,6 +359,12 @@ def test_disks_in_use_without_a_smart_status_are_listed_as_not_checked(ask):
     assert "SMART" not in ask(*state, tool="list_machines", name="100").text
 
 
+def test_the_errors_of_a_worn_disk_come_before_its_wear(ask):
+    worn = set_disk_list(build_ssd_row("/dev/sda", "SSD1", wearout=6))
+    (problem,) = ask(worn, set_nvme_media_errors).data["attention"]
+    assert "on pve1 has 1,204 media errors and has used 94% of its rated life. " in problem
+
+
 def test_a_finding_from_an_old_list_identifies_its_disk_and_gives_its_age(monkeypatch):
     worn, new = build_ssd_row("/dev/sda", "OLD1", wearout=3), build_ssd_row("/dev/sda", "NEW1")
     cluster = ChangingCluster(healthy_recording(set_disk_list(worn)))
