@@ -283,6 +283,45 @@ def test_a_qualifier_fails_if_nothing_is_missing(ha_api: Api) -> None:
     assert list_kinds(ha_api, hedged) == set()  # the answer says that it omits events
 
 
+JOB_ERRORS = (
+    'A backup job on pve2 ended with "job errors"; the log was not read, so it is unknown which '
+    "machines failed and which were backed up"
+)
+
+
+@pytest.fixture
+def job_errors_api(monkeypatch: pytest.MonkeyPatch) -> Api:
+    """Provide a job that succeeded at 05:00, had job errors at 06:00, and failed early at 07:00."""
+    sim, _ = build_cluster_at_four()
+    sim.history.job = BackupJob(5, "snapshot", ())
+    for hour in (5, 6, 7):
+        monkeypatch.setattr(backups, "FAILURE_PROBABILITY", int(hour == 6))
+        sim.schedule(MIDNIGHT + hour * HOUR, backups.run_job, hour == 7)
+        sim.run_until(MIDNIGHT + hour * HOUR + 50 * MINUTE)
+    sim.run_until(NOW)
+    return Api(sim.history)
+
+
+@pytest.mark.parametrize(
+    "false",
+    [
+        event(5, JOB_ERRORS),
+        event(7, JOB_ERRORS),
+        event(6, JOB_ERRORS.replace("pve2", "pve1")),
+        event(6, JOB_ERRORS.replace(";", " twice;"), until=7),
+        event(6, JOB_ERRORS, succeeded=True),
+    ],
+    ids=["good run", "another error", "another node", "count", "marked as succeeded"],
+)
+def test_job_errors_need_a_task_with_that_status(job_errors_api: Api, false: Row) -> None:
+    assert list_kinds(job_errors_api, event(6, JOB_ERRORS)) == set()
+    assert Kind.FALSE in list_kinds(job_errors_api, false)
+
+
+def test_an_unread_log_fails_if_nothing_kept_it_from_being_read(job_errors_api: Api) -> None:
+    assert Kind.QUALIFIER in list_kinds(job_errors_api, event(6, JOB_ERRORS), text="")
+
+
 def test_the_history_of_a_machine_has_no_crash_of_a_node_that_it_had_left(ha_api: Api) -> None:
     crash = event(7, "pve1 went down without a shutdown")
     assert list_kinds(ha_api, crash, vm_id=101) == set()

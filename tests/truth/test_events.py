@@ -175,3 +175,19 @@ def test_an_answer_without_a_period_has_last_nights_kill(sim, ask, name):
     switch_off_every_night(sim)
     true = f"{DB} was killed during its shutdown on Sat at 23:03"
     assert Kind.FALSE in list_kinds_after_edit(ask(name, None), true, true.replace(DB, WEB))
+
+
+def test_runs_with_job_errors_beyond_the_limit_of_logs_are_counted(monkeypatch):
+    monkeypatch.setattr(backups, "FAILURE_PROBABILITY", 1)
+    node = Node("pve1")
+    sim = Simulation(History(9, MIDNIGHT - 50 * DAY, NOW, {"pve1": node}), Random(1))
+    node_actions.boot(sim, node)
+    add_vms(sim, 2)
+    sim.history.job = BackupJob(1, "snapshot", ())
+    for days_ago in range(49):
+        sim.schedule(MIDNIGHT + HOUR - days_ago * DAY, backups.run_job)
+    case = finish_and_call(sim, monkeypatch, "web-00", None, Loss())
+    assert 'ended with "job errors" 19 times; the logs were not read' in case.answer.text
+    assert find_faults(case) == []
+    for false in ("18 times", "20 times"):
+        assert Kind.FALSE in list_kinds_after_edit(case, "19 times", false)

@@ -88,6 +88,7 @@ TARGET_WRITE_ERROR = re.compile(
 )
 # A hook script can run the same programs, but write elsewhere. Its first argument is the phase.
 HOOK_ERROR = re.compile(r"command '\S+ (job|backup|pre|post)-")
+JOB_ERRORS_STATUS = "job errors"  # the task ran to its end, but at least one machine had an error
 JOB_END_ERROR = " job-end' failed"  # that phase follows the last guest (`exec_backup` in VZDump.pm)
 DEFAULT_DUMP_DIRECTORY = "/var/lib/vz/dump/"  # of the storage "local"
 UTC_OFFSET_STEPS = (30 * MINUTE, 15 * MINUTE)  # of nearly all time zones, and of the others
@@ -215,7 +216,7 @@ def parse_backup_log(task: Task, data: object) -> BackupLog:
         task,
         (),
         results,
-        error="" if task.status == "job errors" else error,
+        error="" if task.status == JOB_ERRORS_STATUS else error,
         stopped_ids=_parse_stopped_ids(lines),
         is_waiting=task.is_running and lines[-1:] == [LOCK_WAIT_LINE],
         earliest_end=earliest_end,

@@ -3,7 +3,7 @@
 from collections import Counter
 from typing import NamedTuple
 
-from ...cluster.tasks.vzdump_log import parse_storage_name
+from ...cluster.tasks.vzdump_log import JOB_ERRORS_STATUS, parse_storage_name
 from ...text.formatting import inflect, join_truncated, pluralize
 from ...text.sanitize import quote, sanitize
 from .action import BackupAction
@@ -176,9 +176,19 @@ def _describe_backups_without_results(
         return f"{_format_initiator(formatter, action)} {verb} {machines}{storage}{count}{state}"
     if action.is_running:
         return f"{title}{place} began{STILL_RUNNING_SUFFIX}"
+    if action.error == JOB_ERRORS_STATUS:
+        ending = f"ended with {quote(JOB_ERRORS_STATUS)}{_format_run_count(line)}"
+        return f"{title}{place} {ending}; {_describe_unknown_results(line)}"
     if action.failed:
         return f"{title}{place} failed{_format_run_count(line)}{error}"
     return _describe_task_status(formatter, line, action)
+
+
+def _describe_unknown_results(line: Line) -> str:
+    text = "it is unknown which machines failed and which were backed up"
+    if any(entry.backup for entry in line.entries):  # a log was read, but names no machine
+        return text
+    return f"the {inflect(line.entries, 'log was', 'logs were')} not read, so {text}"
 
 
 def _format_run_count(line: Line) -> str:

@@ -15,6 +15,7 @@ from tests.support.backup_nights import (
     backup_log_path,
 )
 from tests.support.events import START, add_task_at
+from tests.support.faults import delay_response
 from tests.support.overrides import NODES, set_response
 from tests.support.periods import replay_everyday
 from tests.support.scenarios import NOW
@@ -200,6 +201,45 @@ def test_a_job_may_also_have_failed_on_a_node_whose_tasks_are_missing(
     state = *fail_backups_of_vm_102(0, 2), migration, *lost
     answer = ask_in_the_morning(*state, name="102", since="3d")
     assert f"failed to back up VM 102 (lab) {count}" in answer.text
+
+
+UNKNOWN_RESULTS = "it is unknown which machines failed and which were backed up."
+
+
+def test_another_machines_failures_are_not_failures_of_a_healthy_machine(ask_in_the_morning):
+    runs = fail_backups_of_vm_102(*range(49))
+    text = ask_in_the_morning(*runs, name="100").text
+    assert f'ended with "job errors" 19 times; the logs were not read, so {UNKNOWN_RESULTS}' in text
+    assert "failed 19 times" not in text
+
+
+def test_a_machine_that_fails_in_many_runs_keeps_its_warning_and_count(ask_in_the_morning):
+    text = ask_in_the_morning(*fail_backups_of_vm_102(*range(49)), name="102").text
+    assert 'WARNING: Backup of VM 102 (lab) to storage "nas" failed' in text
+    assert "failed to back up VM 102 (lab) 30 times." in text
+
+
+@pytest.mark.parametrize(
+    ("status", "ending"),
+    [
+        ("job errors", f'ended with "job errors"; the log was not read, so {UNKNOWN_RESULTS}'),
+        ("interrupted by signal", 'failed: "interrupted by signal".'),
+    ],
+)
+def test_a_run_with_a_late_log_has_failed_only_if_its_status_says_so(
+    ask_in_the_morning, status, ending
+):
+    run = add_backup_task(LAST_NIGHT - DAY, 100, 102, _102="no space", status=status)
+    late = delay_response(backup_log_path(LAST_NIGHT - DAY), 60)
+    answer = ask_in_the_morning(run, late, add_backup_task(LAST_NIGHT, 100, 102), name="100")
+    assert f"A backup job on pve1 {ending}" in answer.text
+
+
+def test_a_log_without_machines_is_not_called_unread(ask_in_the_morning):
+    run = add_backup_task(LAST_NIGHT, 100, 102, _102="no space")
+    log = set_response(backup_log_path(LAST_NIGHT), [{"n": 1, "t": JOB_START_LINE}])
+    (line,) = ask_in_the_morning(run, log, tool="list_infrastructure").data["done"]
+    assert line.endswith(f'ended with "job errors"; {UNKNOWN_RESULTS}')
 
 
 HOOK_ERROR = "command '/usr/local/bin/hook job-end' failed: exit code 3"

@@ -65,6 +65,7 @@ class Claim:
     places: Sequence[str] = ()  # it happened to a guest on one of these nodes
     destinations: Sequence[str] = ()  # of a migration
     error: str = ""  # the count is that of the failures with this message
+    status: str = ""  # the backup tasks ended with this error
 
 
 def parse_subjects(text: str) -> list[Subject]:
@@ -117,11 +118,13 @@ def _parse_circumstances(clause: str, default: Claim, is_event: bool) -> Claim:
         actors = [ROOT] if phrases.BY_JOB.search(clause) else default.actors
     # Outside the timeline, "VM 100 on pve1" says where the machine is now.
     places = (phrases.PLACE if is_event else phrases.PLACE_OF_FAILURE).findall(clause)
+    status = "".join(phrases.STATUS.findall(clause))
     claim = replace(
         default,
         subjects=subjects,
         actors=actors,
-        succeeded=not phrases.FAILED.search(clause),
+        succeeded=not (status or phrases.FAILED.search(clause)),
+        status=status,
         places=phrases.NODE.findall(" ".join(places)),
         destinations=phrases.NODE.findall(" ".join(phrases.DESTINATION.findall(clause))),
     )
@@ -196,6 +199,7 @@ def find_contradictions(case: Case, claim: Claim, others: Sequence[Claim] = ()) 
 def _describe(claim: Claim, subjects: Sequence[Subject | str]) -> str:
     verbs = " or ".join(sorted(verb.name for verb in claim.verbs))
     text = f"{'' if claim.succeeded else 'failed '}{verbs} of {', '.join(map(str, subjects))}"
+    text += f" with {claim.status}" if claim.status else ""
     return f"{text} by {' or '.join(claim.actors)}" if claim.actors else text
 
 
@@ -297,6 +301,7 @@ def supports(fact: Fact, claim: Claim, subject: Subject | str) -> bool:
         and is_about(fact, subject)
         and (not (claim.actors and fact.user) or fact.user in claim.actors)
         and fact.succeeded == claim.succeeded
+        and claim.status in ("", fact.status)
         and fact.span.touches(claim.span.widen(CLOCK_TOLERANCE))
         and fact.node in (claim.places or [fact.node])
         and _reached_destination(fact, claim)

@@ -40,6 +40,7 @@ NODE_PHRASES: dict[str, set[Verb]] = {
     rf"The bulk shutdown(?= failed).* of {_NODES}": {Verb.BULK_SHUTDOWN},
     rf"Backup(?= failed){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK} .*ended (?:partly )?with (?:OK|warnings){_ON_NODES}": {Verb.BACKUP_TASK},
+    r"ended with job errors": {Verb.BACKUP_TASK},
     rf"{_BACKUP_TASK}(?= .*failed(?! to)){_ON_NODES}": {Verb.BACKUP_TASK},
     rf"the last of these runs began{_ON_NODES}(?:.* and ended)?": {Verb.BACKUP_TASK},
     r"then the task failed|the task failed afterwards": {Verb.BACKUP_TASK},
@@ -121,6 +122,8 @@ BY_HA = re.compile(r"(?<!through )(?<!asked )\bHA\b")
 BY_JOB = re.compile(r"[Bb]ackup job")
 ONLY_ERROR = re.compile(r'(?<!last error): "([^"]*)"')
 QUOTE = re.compile(r'"[^"]*"')
+QUOTED_STATUS = re.compile(r'(?<=ended with )"(job errors)"')  # the only quotation that is read
+STATUS = re.compile(r"(?<=ended with )job errors")
 CLAUSE_END = re.compile(
     r"; |\.(?: |$)| \| |, and (?=booted|later went offline without)|, but (?=the node still ran)"
 )
@@ -176,6 +179,9 @@ UNCHECKED_KILLS = re.compile(r"whether some shutdowns killed their VMs")
 BACKUP = re.compile(r"[Bb]ackup")
 UNREAD_BACKUPS = re.compile(r"Not every successful")
 UNREAD_LATER_LOGS = re.compile(r"Later ones could not be checked: not all tasks and logs were read")
+UNREAD_JOB_LOGS = re.compile(
+    r"the logs? w\w+ not read, so it is unknown which machines failed and which were backed up"
+)
 STOP_MODE_TALLY = re.compile(r"(?P<count>\d+|it) w\w+ stopped [\w ]*\(stop mode\)")
 MACHINE_TALLY = re.compile(
     r"(?P<good>\d+) of (?P<all>\d+) machines? (?:in the backup jobs? )?\w+ backed up[^;.]*"
@@ -247,7 +253,7 @@ READ_ELSEWHERE = (
     *(CPU_PEAK, BUSIEST, NO_PEAK, NO_TASK_RAN, ONLY_SHORT_TASKS, RUNNING_TASKS, NO_EVENTS),
     *(NO_BACKUP_SINCE, FAILED_RUNS, JOB_WITHOUT_BACKUPS, NOT_YET_CREATED, NETWORK_SILENCE),
     *(LONGEST_GAP, BACKUP_SIZES, OLD_BACKUPS, NOT_EVERY_TIME, HIDDEN_TASKS, KILLS),
-    SLOWER_BACKUPS,
+    *(SLOWER_BACKUPS, UNREAD_JOB_LOGS),
     r"Also running then, and destroyed since",
     r"of the listed (?=machines)",
     # The text of fields. The checks read the fields.
@@ -260,7 +266,7 @@ READ_ELSEWHERE = (
 # What looks like a claim about the past, but is about the present or about what the answer lacks.
 NO_CLAIM = (
     r"^Local time: .*|^This answer covers .*|^Its figures are .*|figures for .*|^Measured: ",
-    r"^Not listed: .*|[Nn]ot (?:checked|counted|explained|ranked).*|could not be checked",
+    r"^Not listed: .*|[Nn]ot (?:checked|counted|ranked).*|could not be checked",
     r"is incomplete.*|^Older events and usage",
     r"no load was recorded.*|No task shows who .*|Nodes keep only .*",
     r"does not show who.*|the checks that ran|.*: no response in time$|did not respond|timed out",

@@ -12,6 +12,7 @@ from tests.truth.proxmox.task_lists import may_be_cut
 
 SKIPPED_PATTERNS = [re.compile(pattern) for pattern in (*phrases.READ_ELSEWHERE, *phrases.NO_CLAIM)]
 MAX_SEARCHED_BACKUP_LOGS = 30  # per node
+MAX_FAILED_BACKUP_LOGS = 30  # per timeline
 NODE_SHUTDOWN_TIMEOUT = 180  # the log of a shorter shutdown may stay unread
 
 
@@ -26,7 +27,8 @@ class Clause(NamedTuple):
 
 
 def split_clauses(statement: str) -> list[str]:
-    return phrases.CLAUSE_END.split(phrases.QUOTE.sub("", statement))
+    text = phrases.QUOTED_STATUS.sub(r"\1", statement)
+    return phrases.CLAUSE_END.split(phrases.QUOTE.sub("", text))
 
 
 @cache
@@ -74,6 +76,8 @@ def check_qualifiers(case: Case) -> Iterator[Fault]:
     for line in [*text.splitlines(), *(event["text"] for event in case.events)]:
         if _exceeds_backup_search(case, line) or _may_lack_quick_kills(case, line):
             continue
+        if phrases.UNREAD_JOB_LOGS.search(line) and _has_too_many_failed_backups(case):
+            continue
         # Only a limited number of logs is read, which cuts the backups of a long period.
         is_vague = not case.period and phrases.UNREAD_BACKUPS.search(line)
         if qualifier := phrases.QUALIFIER.search(line) or is_vague:
@@ -88,6 +92,13 @@ def _exceeds_backup_search(case: Case, line: str) -> bool:
     since = case.parse_span(line).start
     nodes = [t.node for t in case.history.tasks if t.type == "vzdump" and t.span.end >= since]
     return any(nodes.count(node) > MAX_SEARCHED_BACKUP_LOGS for node in case.history.nodes)
+
+
+def _has_too_many_failed_backups(case: Case) -> bool:
+    tasks = [fact for fact in case.history.facts if fact.verb is Verb.BACKUP_TASK]
+    failures = [task for task in tasks if not task.succeeded]
+    in_period = [task for task in failures if not case.period or task.span.touches(case.period)]
+    return len(in_period) > MAX_FAILED_BACKUP_LOGS
 
 
 def _may_lack_quick_kills(case: Case, line: str) -> bool:

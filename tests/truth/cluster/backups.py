@@ -119,7 +119,7 @@ def _begin_task(sim: Simulation, node: str, guests: list[Guest], user: str) -> T
 
 
 def _record_task(sim: Simulation, task: Task, succeeded: bool) -> None:
-    fact = Fact(Verb.BACKUP_TASK, task.span, task.node, None, task.user, succeeded)
+    fact = Fact(Verb.BACKUP_TASK, task.span, task.node, None, task.user, succeeded, task.status)
     sim.history.facts.append(fact)
 
 

@@ -215,6 +215,7 @@ class Fact(NamedTuple):
     guest: Guest | None = None
     user: str | None = None
     succeeded: bool = True
+    status: str = ""  # of a BACKUP_TASK
 
     def __str__(self) -> str:
         end = "now" if self.span.end == FOREVER else f"+{self.span.seconds} s"
