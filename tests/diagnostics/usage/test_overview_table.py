@@ -507,9 +507,7 @@ def test_each_kind_has_three_columns_and_a_sentence_names_the_others(week):
         week.add_storage(f"s{number}", filled("15", "16", 60 + number))
     week.add_nightly_backups(5, 30, 30)
     sentence, _, _, heading, *_, others = week.read()
-    assert sentence.startswith(
-        'Storages peaked at these levels or higher: "s11" on pve1 71% (peak'
-    )
+    assert sentence.startswith('Storages peaked at these levels or higher: "s11" on pve1 71% (peak')
     assert '"s2" on pve1 62% (peak first recorded Tue 00:00) and 2 more. ' in sentence
     columns = [f'highest use of "s{number}" on pve1' for number in reversed(range(12))]
     assert heading == " | ".join(["day", *columns[:3], "longest backup task on pve1"])
