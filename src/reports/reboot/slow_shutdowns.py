@@ -4,9 +4,9 @@ The node kills a guest after its `down=` or three minutes (`stopall` in PVE/API2
 a VM after a minute, but no container. A guest without such a task on record is not named, and
 neither is one whose last shutdown was short because it was killed after a shorter timeout.
 
-If HA is disarmed in mode "freeze", its VMs get no shutdown at all: the node leaves them to HA,
-which exits at once (`shutdown_request` in PVE/HA/LRM.pm). Arming HA is no remedy to advise, because
-it restores fencing.
+If HA is disarmed in mode "freeze", the node leaves its guests to HA, which exits at once
+(`shutdown_request` in PVE/HA/LRM.pm). A VM then gets no shutdown at all, and lxc.service kills a
+container after 5 s. Arming HA is no remedy to advise, because it restores fencing.
 """
 
 from typing import NamedTuple
@@ -39,7 +39,7 @@ def explain_slow_shutdowns(
 ) -> list[str]:
     running = [machine for machine in reboot.running if not machine.is_halted]
     is_disarmed = probe_ha_freezes_machines(reboot.reader)
-    abandoned = [m for m in running if is_disarmed and m.managed and m.type == "qemu"]
+    abandoned = [machine for machine in running if is_disarmed and machine.managed]
     slow = [
         SlowShutdown(machine, limit, task)
         for machine in running
@@ -47,15 +47,15 @@ def explain_slow_shutdowns(
         if (limit := _get_limit(machine, reboot.configs.get(machine.vm_id))) is not None
         if (task := _find_slow_task(history, machine, limit))
     ]
-    return _describe_abandoned_vms(reboot.node, abandoned) + _explain_slow_guests(reboot, slow)
+    return _describe_abandoned_guests(reboot.node, abandoned) + _explain_slow_guests(reboot, slow)
 
 
-def _describe_abandoned_vms(node: str, vms: list[Machine]) -> list[str]:
-    if not vms:
+def _describe_abandoned_guests(node: str, guests: list[Machine]) -> list[str]:
+    if not guests:
         return []
     text = (
-        f"While HA is disarmed, rebooting {node} may force off {format_names_or_ids(vms)}, which "
-        f"can lose data. First shut {inflect(vms, 'it', 'each')} down from its own operating "
+        f"HA is disarmed, so rebooting {node} may force off {format_names_or_ids(guests)}, which "
+        f"can lose data. First shut {inflect(guests, 'it', 'each')} down from its own operating "
         "system."
     )
     return [text]

@@ -211,12 +211,21 @@ FROZEN_BY_HA = [set_machine(name, hastate="freeze") for name in ("qemu/100", "qe
     [[], [SLOW], [UNDER_HA, set_policy("migrate")], [set_machine("qemu/101", hastate="freeze")]],
     ids=["no shutdown on record", "slow", "not frozen yet", "another is stopped"],
 )
-def test_a_disarmed_ha_gives_its_running_vms_no_shutdown(list_risks, overrides):
+def test_a_disarmed_ha_gives_its_running_guests_no_time_to_shut_down(list_risks, overrides):
     (risk,) = list_risks(disarm_ha("freeze"), *FROZEN_BY_HA, *overrides)
     assert risk == (
-        "While HA is disarmed, rebooting pve1 may force off VM 100 (web), VM 112 (agentok), which "
-        "can lose data. First shut each down from its own operating system."
+        "HA is disarmed, so rebooting pve1 may force off VM 100 (web), VM 112 (agentok), CT 200 "
+        "(ct), which can lose data. First shut each down from its own operating system."
     )
+
+
+@pytest.mark.parametrize(
+    "overrides",
+    [FROZEN_BY_HA, [*FROZEN_BY_HA, disarm_ha("ignore")], [disarm_ha("freeze")]],
+    ids=["HA is armed", "HA ignores its machines", "HA does not manage it"],
+)
+def test_other_containers_are_not_forced_off(list_risks, overrides):
+    assert not list_risks(*overrides)
 
 
 @pytest.mark.parametrize(
