@@ -9,6 +9,7 @@ from ...diagnostics.explanations.packages import (
 )
 from ...diagnostics.rules.base import Finding, Severity
 from ...models import ProxmoxError
+from ...transport.errors import is_unanswered
 from ...transport.reader import OPTIONAL_NODE_STATUS
 from ..selection import Details, Selection
 
@@ -31,7 +32,8 @@ def fetch_incomplete_package_details(selection: Selection) -> Details:
     reader = selection.reader
     node = str(selection.filters.node)
     details = Details()
-    if error := reader.fetch_error(OPTIONAL_NODE_STATUS, node):
+    error = reader.fetch_error(OPTIONAL_NODE_STATUS, node)
+    if error and is_unanswered(error):
         reader.gaps.add(PACKAGES_GAP_LABEL, error, node)
         return details
     rows = reader.with_timeout(FRESH_PACKAGES.timeout).fetch(FRESH_PACKAGES, node)

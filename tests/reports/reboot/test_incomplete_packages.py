@@ -11,6 +11,7 @@ from tests.support.replay import Replay, record_requests
 from tests.support.scenarios import healthy_recording
 
 VERSIONS_PATH = "/nodes/pve1/apt/versions"
+STATUS_PATH = "/nodes/pve1/status"
 REBOOT_ADVICE = {"tool": "list_machines", "node": "pve1"}
 WARNING = (
     "WARNING: Not completely installed on pve1: {}. Do not reboot the node until its upgrade has "
@@ -138,8 +139,24 @@ def test_a_call_that_a_dead_storage_has_delayed_still_reports_the_upgrade(ask):
     assert "and failed. Its plan included qemu-server" in text
 
 
-def test_a_node_whose_status_has_failed_is_not_asked_for_its_packages(ask, monkeypatch):
+def test_an_error_in_the_nodes_status_does_not_hide_the_warning(ask):
+    answer = ask(MANAGER, UNPACKED, set_response(STATUS_PATH, None, 500), **REBOOT_ADVICE)
+    assert WARNING.format("qemu-server") in answer.data["notes"]
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [delay_response(STATUS_PATH, 60), set_response(STATUS_PATH, None, 595, "No route to host")],
+    ids=["hung", "unreachable"],
+)
+def test_a_node_that_does_not_respond_is_not_asked_for_its_packages(ask, monkeypatch, fault):
     urls = record_requests(monkeypatch)
-    answer = ask(delay_response("/nodes/pve1/status", 60), **REBOOT_ADVICE)
+    answer = ask(fault, **REBOOT_ADVICE)
     assert "incomplete packages" in list_section(answer, "Not checked")[0]
+    assert not [url for url in urls if VERSIONS_PATH in url]
+
+
+def test_an_offline_node_is_not_asked_for_its_packages(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    ask(set_row("/nodes", "node", "pve1", status="offline"), **REBOOT_ADVICE)
     assert not [url for url in urls if VERSIONS_PATH in url]
