@@ -158,9 +158,12 @@ class Pvestatd:
         is_online = self._fetch_node_row(node).get("status") == "online"
         if not is_online or self._probe_expired(node) or self.probe_overdue(node):
             return False
+        return self.call_start - self.fetch_max_report_age(node) > moment + MAX_ROUND_SECONDS
+
+    def fetch_max_report_age(self, node: str) -> int:
+        """Return the age of a node's report in seconds, or REPORT_LIFETIME if it is unknown."""
         age = self._fetch_report_age(node)
-        report_time = self.call_start - (REPORT_LIFETIME if age is None else age)
-        return report_time > moment + MAX_ROUND_SECONDS
+        return REPORT_LIFETIME if age is None else age
 
     def probe_would_hang(self, node: str, path: str) -> bool:
         """Whether a request would touch a storage on which pvestatd may be hanging."""

@@ -116,8 +116,21 @@ def test_a_machine_that_only_its_node_knows_to_run_is_at_risk(monkeypatch, posit
 
 def test_list_storage_keeps_the_last_known_status_if_the_node_does_not_confirm_it(monkeypatch):
     answer = replay_state(monkeypatch, OUTDATED, 1, set_response(CONTAINERS, None, 500, "failed"))
-    assert ON_INACTIVE_STORAGE.format("CT 201 (files)") in answer.text
+    problem = "CRITICAL: CT 201 (files) is running (last known status) with disks on inactive"
+    assert f'{problem} storage "tank".' in answer.text
     assert "- live machine status: " in answer.text
+
+
+def test_the_overview_does_not_believe_that_a_machine_runs_after_its_stop_task(monkeypatch):
+    answer = replay_state(monkeypatch, OUTDATED, 0, set_response(CONTAINERS, None, 500, "failed"))
+    assert "CRITICAL" not in answer.text
+    assert "- live machine status" in answer.text
+
+
+@pytest.mark.parametrize("path", [VMS, CONTAINERS])
+def test_a_late_list_leaves_no_false_statement_in_the_overview(monkeypatch, path):
+    start_cluster(monkeypatch, OUTDATED, delay_response(path, 60))
+    assert list_false_statements(new_client().get_overview()) == []
 
 
 def test_list_storage_requests_no_guest_list_from_a_healthy_node(monkeypatch):

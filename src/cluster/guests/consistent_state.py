@@ -2,6 +2,9 @@
 
 An action between two responses can look like a crash or a stale lock: the status is from before
 its task, or the task list from before its status. Such evidence is read again before it is used.
+
+Without a node's guest list, a status is as old as pvestatd's last report. It is unknown if a task
+has changed it since. A report whose age cannot be read counts as five minutes old.
 """
 
 from collections.abc import Collection
@@ -10,11 +13,29 @@ from dataclasses import replace
 from ...models import Machine
 from ...text.times import MINUTE
 from ...transport.endpoint import DETAIL_TIMEOUT
+from ...transport.pvestatd import REPORT_INTERVAL, REPORT_LIFETIME
 from ...transport.reader import ClusterReader
 from ..history.running_tasks import MAX_STATUS_AGE
 from ..history.runs import Ending, fetch_runs
-from ..tasks.task_lists import CLUSTER_TASKS, TaskHistory, fetch_history
-from .machines import build_live_status_endpoint, fetch_machines_with_tasks, parse_live_status
+from ..tasks.task_lists import (
+    CLUSTER_TASKS,
+    TYPES_LEAVING_MACHINE_RUNNING,
+    TYPES_LEAVING_MACHINE_STOPPED,
+    TaskHistory,
+    fetch_history,
+)
+from .machines import (
+    build_live_status_endpoint,
+    fetch_machines_with_tasks,
+    has_missed_guest_list,
+    parse_live_status,
+)
+
+STATUS_AFTER_TASK = {
+    **dict.fromkeys(TYPES_LEAVING_MACHINE_RUNNING, "running"),
+    **dict.fromkeys(TYPES_LEAVING_MACHINE_STOPPED, "stopped"),
+    "qmpause": "paused",
+}
 
 
 def fetch_machines_and_history(
@@ -38,17 +59,17 @@ def fetch_machines_and_history(
             later_reader.prefetch(CLUSTER_TASKS)
             doubtful_ids.add(machine.vm_id)
     examined = (machine for machine in result if machine.vm_id in examined_ids)
-    if not (doubtful_ids or any(_probe_stopped_without_runs(history, m) for m in examined)):
-        return result, history
-    later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
-    if later_tasks != reader.fetch_list(CLUSTER_TASKS):
-        history = fetch_history(reader, nodes, horizon, later_tasks)
-        result = fetch_machines_with_tasks(reader, machines, history)
-        doubtful_ids.update(examined_ids)  # every status is older than the new tasks
-    return [
+    if doubtful_ids or any(_probe_stopped_without_runs(history, m) for m in examined):
+        later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
+        if later_tasks != reader.fetch_list(CLUSTER_TASKS):
+            history = fetch_history(reader, nodes, horizon, later_tasks)
+            result = fetch_machines_with_tasks(reader, machines, history)
+            doubtful_ids.update(examined_ids)  # every status is older than the new tasks
+    result = [
         _fetch_later_status(later_reader, history, m) if m.vm_id in doubtful_ids else m
         for m in result
-    ], history
+    ]
+    return [_forget_status(m) if _probe_outdated(history, m) else m for m in result], history
 
 
 def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
@@ -86,5 +107,45 @@ def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Ma
     # A task can have left another lock, as a hibernation does.
     is_stale = machine.lock_without_task and live.lock == machine.lock
     return replace(
-        moved, status=live.status, uptime=live.uptime, lock=live.lock, lock_without_task=is_stale
+        moved,
+        status=live.status,
+        uptime=live.uptime,
+        lock=live.lock,
+        lock_without_task=is_stale,
+        live=True,
+    )
+
+
+def _probe_outdated(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a machine's status is from a report of pvestatd that a later task contradicts."""
+    reader = history.reader
+    if not has_missed_guest_list(reader, machine) or machine.status == "unknown":
+        return False
+    changes = [
+        task
+        for task in history.list_tasks(machine.vm_id)
+        if task.type in STATUS_AFTER_TASK and task.succeeded and not task.found_machine_running
+        if task.node == machine.node and task.guest_type  # not a request to HA
+    ]
+    if not changes or STATUS_AFTER_TASK[changes[-1].type] == machine.status:
+        return False
+    task_age = reader.now - changes[-1].end_time
+    if task_age > REPORT_LIFETIME + REPORT_INTERVAL:
+        return False  # without a request to a node that may hang
+    # pvestatd reports the node before its guests, so their rows can be one round older.
+    return task_age <= reader.pvestatd.fetch_max_report_age(machine.node) + REPORT_INTERVAL
+
+
+def _forget_status(machine: Machine) -> Machine:
+    return replace(
+        machine,
+        status="unknown",
+        uptime=None,
+        cpu=None,
+        memory_used=None,
+        memory_on_node=None,
+        disk_used=None,
+        disk_total=None,
+        lock_without_task=False,
+        runs_only_for_backup=False,
     )

@@ -3,10 +3,10 @@
 Nodes broadcast their status every 10 s, but the data in /cluster/resources can still be five
 minutes old. A node's guest lists therefore take precedence.
 
-The guest lists lack states such as `io-error`, so the overview can show an outdated one, even after
-a restart. The overview caches the lists, and asks a node again if its cached list contradicts
-/cluster/resources. `list_storage` requests them only from nodes that have an inactive storage that
-guests can use, or whose pvestatd is silent.
+The guest lists lack states such as `io-error`, so a list without details can show an outdated one,
+even after a restart. The overview caches the lists, and asks a node again if its cached list
+contradicts /cluster/resources. `list_storage` requests them only from nodes that have an inactive
+storage that guests can use, or whose pvestatd is silent.
 """
 
 from collections.abc import Collection, Iterable
@@ -86,6 +86,25 @@ def probe_sees_all_guests(reader: ClusterReader) -> bool:
     return can_audit_all_guests(reader.fetch_dict(PERMISSIONS)) and not reader.fetch_error(
         RESOURCES
     )
+
+
+def has_missed_guest_list(reader: ClusterReader, machine: Machine) -> bool:
+    """Whether a machine's guest list was requested, but has not confirmed its status."""
+    if machine.live:
+        return False
+    if reader.has_requested(GUEST_LIST_ENDPOINTS[machine.type], machine.node):
+        return True
+    cached_list = CACHED_GUEST_LISTS[machine.type]
+    is_requested = reader.has_requested(cached_list, machine.node)
+    return is_requested and reader.get_cache_age(cached_list, machine.node) is None
+
+
+def probe_old_qemu_state(reader: ClusterReader, vm: Machine) -> bool:
+    """Whether a state such as `paused` rests on an overdue report of pvestatd."""
+    live_status = build_live_status_endpoint(vm)
+    if reader.has_requested(live_status) and reader.peek(live_status) is not None:
+        return False
+    return reader.pvestatd.probe_overdue(vm.node)
 
 
 def _fetch_lists_unless_confirmed(

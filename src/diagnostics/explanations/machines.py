@@ -39,6 +39,7 @@ QEMU_STATE_TEXTS = {
 OTHER_QEMU_STATE_TEXT = (
     "The guest is not running. Resuming it with qm resume on its node loses no data."
 )
+LAST_KNOWN = " (last known status)"
 HA_STATES = {
     "error": (
         "HA ignores the guest until the cause is fixed and its HA state is set to disabled. HA "

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from ....cluster.guests.config import fetch_configs, fetch_onboot_ids
-from ....cluster.guests.machines import CREATION_LOCKS
+from ....cluster.guests.machines import CREATION_LOCKS, probe_old_qemu_state
 from ....cluster.guests.saved_memory import probe_leftover_memory
 from ....cluster.history.migrated_copies import fetch_remote_migration, probe_copy_or_clone
 from ....cluster.tasks.task_lists import CLUSTER_TASKS
@@ -16,6 +16,7 @@ from ....transport.quorum import probe_may_lack_members
 from ....transport.reader import ClusterReader
 from ...explanations.machines import (
     HA_STATES,
+    LAST_KNOWN,
     PAUSED_STATES,
     build_orphaned_machines_error,
     describe_discarding,
@@ -71,7 +72,10 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         disks = f", with disks on {storages}" if storages else ""
         labels = join_machine_labels(group)
         verb = inflect(group, "is", "are")
-        text = f"{labels} {verb} {format_qemu_state(status)}{disks}. {describe_qemu_state(status)}"
+        state = format_qemu_state(status)
+        if any(probe_old_qemu_state(reader, vm) for vm in group):
+            state += LAST_KNOWN
+        text = f"{labels} {verb} {state}{disks}. {describe_qemu_state(status)}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL
         yield Finding(severity, text)
 

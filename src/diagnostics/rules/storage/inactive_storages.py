@@ -36,6 +36,7 @@ from ....text.sanitize import quote, sanitize
 from ....transport.pvestatd import LVM_TYPES
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
+from ...explanations.machines import LAST_KNOWN
 from ...explanations.served_storages import describe_stopped_servers
 from ...explanations.storages import advise_on_dead_mount
 from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
@@ -261,7 +262,11 @@ def _check_machines_on_inactive_storages(
             machines = format_names_or_count(machine for machine, _ in affected)
             storages = format_storage_names(name for _, names in affected for name in names)
             verb = inflect(affected, "is", "are")
-            text = f"{machines} {verb} running with {noun} on inactive {storages}."
+            state = "running"
+            # list_storage does not wait for the tasks, which could contradict a reported status.
+            if context.is_storage_list and not all(machine.live for machine, _ in affected):
+                state += LAST_KNOWN
+            text = f"{machines} {verb} {state} with {noun} on inactive {storages}."
             yield Finding(Severity.CRITICAL, text, storages=lost)
 
 

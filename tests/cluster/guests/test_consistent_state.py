@@ -1,0 +1,169 @@
+"""Test the status of a machine that a task has changed since pvestatd's last report."""
+
+import pytest
+
+from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import START, add_task_at
+from tests.support.faults import delay_response
+from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.scenarios import NOW, healthy_recording
+
+VMS, NODE_STATUS = "/nodes/pve1/qemu", "/nodes/pve1/status"
+LIVE_STATUS = "/nodes/pve1/qemu/100/status/current"
+FAILED_LIST = set_response(VMS, None, 500, "failed")
+MISSING_LISTS = pytest.mark.parametrize(
+    "fault", [FAILED_LIST, delay_response(VMS, 60)], ids=["failed", "late"]
+)
+REPORTED_STOPPED = set_resource("qemu/100", status="stopped", uptime=0)
+STOPPED = set_machine("qemu/100", status="stopped", uptime=0)
+STOP_WARNING = "WARNING: VM 100 (web) on pve1"
+
+
+@pytest.fixture
+def start_cluster(monkeypatch):
+    """Provide a function that starts the cluster with a report of pve1 that has a certain age."""
+
+    def start(*overrides, report_age=200):
+        recorded = healthy_recording(*overrides)
+        if status := recorded["before"][NODE_STATUS]["data"]:
+            status["uptime"] += report_age
+        cluster = ChangingCluster(recorded)
+        cluster.start(monkeypatch)
+        return cluster
+
+    return start
+
+
+def add_task(task_type, seconds_ago=100, vm_id=100, **options):
+    return add_task_at(NOW - START - seconds_ago, task_type, vm_id, seconds=2, **options)
+
+
+def look_up(vm_id=100):
+    (machine,) = new_client().get_all_machines(name=str(vm_id)).machines
+    return machine
+
+
+def list_problems(client=None):
+    return [line for line in (client or new_client()).get_overview().attention if "VM 100" in line]
+
+
+@MISSING_LISTS
+@pytest.mark.parametrize(
+    ("reported", "task_type"),
+    [
+        ("stopped", "qmstart"),
+        ("paused", "qmresume"),
+        ("io-error", "qmresume"),
+        ("io-error", "qmstop"),
+        ("running", "qmshutdown"),
+        ("running", "qmpause"),
+    ],
+)
+def test_a_status_that_a_later_task_contradicts_is_unknown(
+    start_cluster, fault, reported, task_type
+):
+    start_cluster(fault, set_resource("qemu/100", status=reported), add_task(task_type))
+    machine = look_up()
+    assert machine.status == "unknown"
+    assert (machine.uptime, machine.cpu, machine.memory_used) == (None, None, None)
+    overview = new_client().get_overview()
+    assert "VM 100" not in str(overview.attention)
+    assert len([line for line in overview.done if "VM 100" in line]) == 1  # the task itself
+    assert "live machine status" in str(overview.not_seen)
+
+
+def test_the_status_of_a_container_is_unknown_too(start_cluster):
+    start_cluster(set_response("/nodes/pve1/lxc", None, 500), add_task("vzstop", vm_id=200))
+    machine = look_up(200)
+    assert (machine.status, machine.disk_used) == ("unknown", None)
+
+
+def test_the_advice_on_a_reboot_does_not_rest_on_an_outdated_status(start_cluster):
+    start_cluster(FAILED_LIST, set_resource("qemu/100", status="paused"), add_task("qmresume"))
+    notes = new_client().get_all_machines(node="pve1").notes
+    assert [note for note in notes if "VM 100" in note] == [
+        "At boot, pve1 tries to start VM 100 (web): status unknown, and Start at boot is on."
+    ]
+
+
+@pytest.mark.parametrize(("seconds_ago", "status"), [(280, "unknown"), (400, "stopped")])
+def test_a_report_of_unknown_age_may_be_five_minutes_old(start_cluster, seconds_ago, status):
+    no_uptime = set_response(NODE_STATUS, None, 500)
+    start_cluster(FAILED_LIST, no_uptime, REPORTED_STOPPED, add_task("qmstart", seconds_ago))
+    assert look_up().status == status
+
+
+@MISSING_LISTS
+@pytest.mark.parametrize(("report_age", "seconds_ago"), [(5, 45), (200, 240)])
+def test_a_stop_that_was_reported_after_the_start_keeps_its_warning(
+    start_cluster, fault, report_age, seconds_ago
+):
+    start_cluster(fault, REPORTED_STOPPED, add_task("qmstart", seconds_ago), report_age=report_age)
+    assert STOP_WARNING in str(list_problems())
+    assert look_up().status == "stopped"
+
+
+def test_a_stop_that_the_live_status_shows_keeps_its_warning(start_cluster):
+    live = set_response(LIVE_STATUS, {"vmid": 100, "status": "stopped"})
+    start_cluster(FAILED_LIST, REPORTED_STOPPED, live, add_task("qmstart", 20))
+    assert STOP_WARNING in str(list_problems())
+
+
+def test_a_stop_that_the_list_shows_keeps_its_warning_while_the_list_is_cached(start_cluster):
+    dead_guest = STOPPED, set_machine("qemu/103", uptime=1), set_machine("qemu/112", uptime=1)
+    cluster = start_cluster(*dead_guest, add_task("qmstart"))
+    client = new_client()
+    assert STOP_WARNING in str(list_problems(client))
+    assert STOP_WARNING in str(list_problems(client))
+    assert len(cluster.requests_to(VMS)) == 1
+
+
+@pytest.mark.parametrize(
+    "tasks",
+    [
+        [],
+        [add_task("qmstop", status="got timeout")],
+        [add_task("hastop")],
+        [add_task("qmstop", node="pve2")],
+        [add_task("qmstop", 150), add_task("qmstart")],
+    ],
+    ids=["no task", "failed", "request to HA", "on another node", "started again"],
+)
+def test_a_status_that_no_task_contradicts_is_the_last_known(start_cluster, tasks):
+    start_cluster(FAILED_LIST, *tasks)
+    machine = look_up()
+    assert (machine.status, machine.live) == ("running", False)
+
+
+def test_a_start_that_had_nothing_to_do_does_not_hide_a_frozen_vm(start_cluster):
+    start = add_task("qmstart", status="VM 100 already running")
+    start_cluster(FAILED_LIST, set_resource("qemu/100", status="io-error"), start)
+    assert "is in state io-error" in str(list_problems())
+
+
+def test_a_task_costs_no_request_while_the_lists_work(start_cluster):
+    cluster = start_cluster(REPORTED_STOPPED, add_task("qmstart"), report_age=0)
+    machines = new_client().get_all_machines().machines
+    assert machines[0].status == "running"
+    assert not cluster.requests_to(NODE_STATUS)
+
+
+@pytest.mark.parametrize(
+    ("status", "words"), [("paused", "is paused"), ("io-error", "is in state io-error")]
+)
+@pytest.mark.parametrize(("report_age", "is_old"), [(10, False), (200, True)])
+def test_a_qemu_state_from_an_old_report_is_the_last_known(
+    start_cluster, status, words, report_age, is_old
+):
+    start_cluster(set_resource("qemu/100", status=status), report_age=report_age)
+    (problem,) = list_problems()
+    assert words in problem
+    assert (f"{words} (last known status)" in problem) is is_old
+
+
+def test_a_qemu_state_that_a_lookup_has_read_needs_no_qualifier(start_cluster):
+    live = set_response(LIVE_STATUS, {"vmid": 100, "status": "running", "qmpstatus": "paused"})
+    start_cluster(set_resource("qemu/100", status="paused"), live)
+    assert "VM 100 (web) on pve1 is paused. " in str(
+        new_client().get_all_machines(name="100").notes
+    )
