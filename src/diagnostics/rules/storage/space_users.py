@@ -78,10 +78,13 @@ def _probe_has_all_configs(reader: ClusterReader, machines: list[Machine]) -> bo
 
 
 def _fetch_possible_users(context: RuleContext, group: list[Storage]) -> list[Machine]:
+    """Return the machines of a space's nodes, except those of a node that may be down."""
+    reporting = context.reader.reporting
     return [
         machine
         for machine in context.fetch_all_machines()
-        if machine.node in group[0].nodes and machine.status != "unknown"
+        if machine.node in group[0].nodes
+        if machine.status != "unknown" or machine.node in reporting
     ]
 
 

@@ -123,3 +123,12 @@ def test_a_pools_finding_says_if_the_names_omit_an_emptier_storage(monkeypatch):
 def test_a_failed_pool_gets_no_names(monkeypatch):
     failure = set_row("/nodes/pve/disks/zfs", "name", "rpool", health="SUSPENDED")
     assert "Largest disks" not in replay_rpool(monkeypatch, failure)
+
+
+def test_a_guest_with_an_unknown_status_keeps_its_place_among_the_largest(overview):
+    config = set_response("/nodes/pve/qemu/100/config", {"scsi0": "local-lvm:disk,size=900G"})
+    unknown = set_resource("qemu/100", status="unknown")
+    (line,) = list_lines(
+        overview(*fill(920), config, unknown, set_response("/nodes/pve/qemu", *FAILURE))
+    )
+    assert "added up per machine: VM 100 (web) 900.0 GiB" in line
