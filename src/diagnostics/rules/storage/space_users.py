@@ -36,18 +36,27 @@ def explain_space_users(context: RuleContext, group: list[Storage]) -> list[str]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["list_storage names its largest disks."]
     machines = _fetch_possible_users(context, group)
-    return [
-        *_explain_largest_disks(context.reader, machines, names),
-        *explain_missing_discard(context.reader, machines, group),
-    ]
+    sentences = _explain_largest_disks(context.reader, machines, names)
+    if sentences and (nodes := _fetch_unread_nodes(context, group, machines)):
+        sentences.append(f"Guests on {join_truncated(nodes)} are not included.")
+    return [*sentences, *explain_missing_discard(context.reader, machines, group)]
 
 
-def fetch_finding_with_space_users(context: RuleContext, finding: Finding) -> Finding:
+def fetch_findings_with_space_users(context: RuleContext, findings: list[Finding]) -> list[Finding]:
     """Append the users of those `unexplained_storages` that are at least 85% full.
 
     The overview calls this last, because the requests would delay more urgent checks. If one of
     them fails, the finding stays as it is, and there is no gap.
     """
+    workers = {
+        index: context.reader.api.submit(_fetch_with_space_users, context, finding)
+        for index, finding in enumerate(findings)
+        if finding.unexplained_storages
+    }
+    return [workers[i].result() if i in workers else finding for i, finding in enumerate(findings)]
+
+
+def _fetch_with_space_users(context: RuleContext, finding: Finding) -> Finding:
     reader = context.reader
     group = finding.unexplained_storages
     filling = [s for s in group if s.fullness >= OBSERVATION_RATIO and s.type != "lvm"]
@@ -57,9 +66,8 @@ def fetch_finding_with_space_users(context: RuleContext, finding: Finding) -> Fi
     if not _probe_has_all_configs(reader, _fetch_possible_users(context, filling)):
         return finding
     sentences = explain_space_users(context, filling)
-    if sentences and holders != list(filter(holds_guest_disks, group)):
-        names = format_storage_names(storage.storage for storage in holders)
-        sentences.append(f"Only the disks on {names} are considered here.")
+    if sentences and len(group) > 1:
+        sentences.insert(0, f"On {format_storage_names(storage.storage for storage in holders)}:")
     return finding._replace(text=" ".join([finding.text, *sentences]))
 
 
@@ -70,9 +78,10 @@ def _probe_on_failed_zfs_pool(reader: ClusterReader, group: list[Storage]) -> bo
 
 
 def _probe_has_all_configs(reader: ClusterReader, machines: list[Machine]) -> bool:
-    """Request the configurations that the call lacks, unless they are too many."""
+    """Request the configurations that the call lacks, unless they are too many or may hang."""
     missing = [m for m in machines if not reader.has_requested(build_config_endpoint(m))]
-    if len(missing) > MAX_CONFIG_LOOKUPS:
+    may_be_late = any(reader.is_out_of_time or m.node in reader.timeouts for m in missing)
+    if may_be_late or len(missing) > MAX_CONFIG_LOOKUPS:
         return False
     return len(fetch_optional_configs(reader, machines)) == len(machines)
 
@@ -86,6 +95,16 @@ def _fetch_possible_users(context: RuleContext, group: list[Storage]) -> list[Ma
         if machine.node in group[0].nodes
         if machine.status != "unknown" or machine.node in reporting
     ]
+
+
+def _fetch_unread_nodes(
+    context: RuleContext, group: list[Storage], read: list[Machine]
+) -> list[str]:
+    """Name the nodes with guests that were left out. A storage does not list an offline node."""
+    nodes = {*group[0].nodes, *(context.reader.offline if group[0].shared else ())}
+    read_ids = {machine.vm_id for machine in read}
+    unread = {m.node for m in context.fetch_all_machines() if m.vm_id not in read_ids}
+    return sorted(nodes & unread)
 
 
 def _explain_largest_disks(

@@ -72,7 +72,7 @@ from ...explanations.storages import describe_forecast, format_free_space, forma
 from ..backups.backup_outcomes import find_failures_without_room
 from ..base import Finding, NodeStorages, Rule, RuleContext, Severity, Topic, identify_pool
 from .shortages import Shortage, fetch_shortages
-from .space_users import explain_space_users
+from .space_users import NO_DISK_CONTENT, explain_space_users
 
 EMPTIER_POOL_POINTS = 20  # a pool's allocation is given if it is further below its storage's usage
 # A storage can still hold disks that no configuration lists, such as those of a destroyed guest.
@@ -189,15 +189,16 @@ def _build_pool_finding(
     exhausted = {storage.storage for storage in members if has_run_out(storage)}
     if with_room := [s for s in _add_root_disk(pool, members) if s.storage not in exhausted]:
         sentences.append(describe_effects(with_room))
-    all_explained = []
+    names_guests = False
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
         sentences += [_describe_usage(group), *_describe_forecast(shortage)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, _choose_subject(shortage)))
         explained = _list_explained(context, shortage._replace(storages=group))
-        sentences += explain_space_users(context, explained)
-        all_explained += explained
+        contents = explain_space_users(context, explained)
+        sentences += contents
+        names_guests |= _names_guests(contents)
     sentences.append(ZFS_ADVICE.format(node=pool.node))
     severity = Severity.WARNING if pool.fullness >= FULL else Severity.NOTICE
     storages = [*members, *(storage for shortage in shortages for storage in shortage.storages)]
@@ -205,7 +206,7 @@ def _build_pool_finding(
         min([severity, *(shortage.severity for shortage in shortages)]),
         " ".join(sentences),
         storages=[*list_node_storages(storages), identify_pool(pool.node, pool.name)],
-        unexplained_storages=() if any(map(holds_guest_disks, all_explained)) else members,
+        unexplained_storages=() if names_guests else members,
     )
 
 
@@ -220,18 +221,20 @@ def _build_storage_finding(
     context: RuleContext, shortage: Shortage, all_storages: list[Storage]
 ) -> Finding:
     severity, group, _ = shortage
-    explained = _list_explained(context, shortage)
     storages = [*list_node_storages(group), *_fetch_reserved_pools(context.reader, group)]
     is_unused = _probe_unused_by_guests(context, group)
+    contents = [NO_CONFIGURED_DISKS]
+    if not is_unused:
+        contents = explain_space_users(context, _list_explained(context, shortage))
     sentences = [
         _describe_usage(group),
         *_describe_forecast(shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
-        *([NO_CONFIGURED_DISKS] if is_unused else explain_space_users(context, explained)),
+        *contents,
         *_explain_emptier_pool(context.reader, group),
         _explain_next_step(context, shortage, all_storages),
     ]
-    unexplained = () if any(map(holds_guest_disks, explained)) else group
+    unexplained = () if _names_guests(contents) else group
     return Finding(
         severity, " ".join(sentences), storages=storages, unexplained_storages=unexplained
     )
@@ -341,6 +344,10 @@ def _list_explained(context: RuleContext, shortage: Shortage) -> list[Storage]:
     if not (group[0].is_full or (context.is_storage_list and not forecast.is_filled_by_others)):
         return []
     return _omit_mere_sharers(group) if _find_zfs_storage(group) else group
+
+
+def _names_guests(contents: list[str]) -> bool:
+    return bool(set(contents) - {NO_DISK_CONTENT, NO_CONFIGURED_DISKS})
 
 
 def _describe_usage(group: list[Storage]) -> str:

@@ -1,12 +1,14 @@
 """Test that the overview says who has a storage's space from 85%. Sizes are in GiB."""
 
+import re
+
 import pytest
 
-from tests.support.faults import delay_response
+from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.overrides import set_resource, set_response, set_row, set_storage
 from tests.support.replay import record_requests
 from tests.support.shared_pools import allocate, replay_pools, share_space
-from tests.support.storage_series import STEPS, replay_host, set_history
+from tests.support.storage_series import GIB, STEPS, replay_host, set_history
 from tests.support.tasks import DAY
 
 CONFIG = "/nodes/pve/qemu/100/config?current=1"
@@ -112,12 +114,13 @@ def test_a_pools_finding_names_the_users_of_its_filling_storage_once(
 ):
     line = replay_rpool(monkeypatch, backups=backups, disks=disks)
     assert line.count("Largest disks by configured size, added up per machine: VM 100") == count
-    assert "Only the disks on" not in line
 
 
-def test_a_pools_finding_says_if_the_names_omit_an_emptier_storage(monkeypatch):
-    line = replay_rpool(monkeypatch, set_storage("local", content="images,backup"))
-    assert line.endswith('Only the disks on storage "local-zfs" are considered here.')
+@pytest.mark.parametrize("backups", [10, 2000])
+@pytest.mark.parametrize("content", ["backup", "iso", "images,backup"])
+def test_a_finding_on_several_storages_says_which_one_has_the_disks(monkeypatch, backups, content):
+    line = replay_rpool(monkeypatch, set_storage("local", content=content), backups=backups)
+    assert re.search(rf'\. On storages? ("local", )?"local-zfs": {USERS}', line)
 
 
 def test_a_failed_pool_gets_no_names(monkeypatch):
@@ -132,3 +135,22 @@ def test_a_guest_with_an_unknown_status_keeps_its_place_among_the_largest(overvi
         overview(*fill(920), config, unknown, set_response("/nodes/pve/qemu", *FAILURE))
     )
     assert "added up per machine: VM 100 (web) 900.0 GiB" in line
+
+
+def test_no_remaining_configuration_is_requested_from_a_node_that_has_timed_out(
+    overview, monkeypatch
+):
+    urls = record_requests(monkeypatch)
+    hang = set_response("/nodes/pve/qemu/100/status/current", {})
+    answer = overview(*fill(870), hang, delay_response("/nodes/pve/qemu/100/status/current", 60))
+    assert "Largest disks" not in answer.text
+    assert not any(url.endswith(TEMPLATE_CONFIG) for url in urls)
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_a_shared_storage_says_that_an_offline_nodes_guests_are_missing(ask, is_offline):
+    fields = {"shared": 1, "type": "nfs", "total": 100 * GIB, "used": 92 * GIB, "avail": 8 * GIB}
+    shared = [set_storage("local", node, **fields) for node in ("pve1", "pve2", "pve3")]
+    (line,) = list_lines(ask(*shared, *[PVE3_OFFLINE] * is_offline), "local")
+    assert "Largest disks" in line
+    assert ("Guests on pve3 are not included." in line) is is_offline
