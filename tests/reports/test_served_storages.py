@@ -502,6 +502,12 @@ OLD_COPIES = {
 }
 
 
+def test_list_storage_says_if_a_servers_stop_is_only_its_last_known_status(ask):
+    failure = set_response("/nodes/pve1/qemu", None, 500)
+    text = ask(*HOME_LAB, *STOPPED_NAS, failure, tool="list_storage").text
+    assert "VM 100 (web) on pve1 is stopped (last known status), and has the address" in text
+
+
 @pytest.mark.parametrize("case", OLD_COPIES)
 def test_a_stopped_guest_may_be_an_old_copy(ask, list_machines, case):
     overrides = *STOPPED_NAS, *OLD_COPIES[case]

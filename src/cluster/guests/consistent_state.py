@@ -15,8 +15,10 @@ from ...text.times import MINUTE
 from ...transport.endpoint import DETAIL_TIMEOUT
 from ...transport.pvestatd import REPORT_INTERVAL, REPORT_LIFETIME
 from ...transport.reader import ClusterReader
+from ...transport.values import parse_int
 from ..history.running_tasks import MAX_STATUS_AGE
 from ..history.runs import Ending, fetch_runs
+from ..tasks.task import Task
 from ..tasks.task_lists import (
     CLUSTER_TASKS,
     TYPES_LEAVING_MACHINE_RUNNING,
@@ -27,6 +29,7 @@ from ..tasks.task_lists import (
 from .machines import (
     build_live_status_endpoint,
     fetch_machines_with_tasks,
+    get_cached_list_age,
     has_missed_guest_list,
     parse_live_status,
 )
@@ -102,6 +105,8 @@ def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Ma
     moved = replace(machine, node=nodes[-1])  # a migration ends with a start on its target
     row = reader.fetch_dict(build_live_status_endpoint(moved))
     if not row:  # a stopped machine may have migrated, and is then no longer locked
+        if _probe_outdated(history, machine, get_cached_list_age(history.reader, machine)):
+            return _forget_status(machine)
         return replace(machine, lock_without_task=False)
     live = parse_live_status(row, moved)
     # A task can have left another lock, as a hibernation does.
@@ -116,10 +121,13 @@ def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Ma
     )
 
 
-def _probe_outdated(history: TaskHistory, machine: Machine) -> bool:
-    """Whether a machine's status is from a report of pvestatd that a later task contradicts."""
+def _probe_outdated(history: TaskHistory, machine: Machine, list_age: float = 0) -> bool:
+    """Whether a machine's status is from a report of pvestatd that a later task contradicts.
+
+    `list_age` is that of a cached guest list, which confirms nothing if it is older than the task.
+    """
     reader = history.reader
-    if not has_missed_guest_list(reader, machine) or machine.status == "unknown":
+    if not (list_age or has_missed_guest_list(reader, machine)) or machine.status == "unknown":
         return False
     changes = [
         task
@@ -130,10 +138,19 @@ def _probe_outdated(history: TaskHistory, machine: Machine) -> bool:
     if not changes or STATUS_AFTER_TASK[changes[-1].type] == machine.status:
         return False
     task_age = reader.now - changes[-1].end_time
-    if task_age > REPORT_LIFETIME + REPORT_INTERVAL:
+    if task_age > (list_age or REPORT_LIFETIME + REPORT_INTERVAL):
         return False  # without a request to a node that may hang
     # pvestatd reports the node before its guests, so their rows can be one round older.
-    return task_age <= reader.pvestatd.fetch_max_report_age(machine.node) + REPORT_INTERVAL
+    return task_age <= _fetch_report_age(reader, changes[-1]) + REPORT_INTERVAL
+
+
+def _fetch_report_age(reader: ClusterReader, task: Task) -> float:
+    """A task's UPID has its node's uptime, which dates the report even if the node hangs."""
+    if reported_uptime := parse_int(reader.nodes.get(task.node, {}).get("uptime")):
+        age = task.node_uptime + (reader.now - task.start_time) - reported_uptime
+        if -REPORT_INTERVAL <= age <= REPORT_LIFETIME:  # otherwise, they are from different boots
+            return age
+    return reader.pvestatd.fetch_max_report_age(task.node)
 
 
 def _forget_status(machine: Machine) -> Machine:

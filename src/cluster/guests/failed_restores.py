@@ -19,6 +19,7 @@ from ..history.runs import fetch_backups
 from ..tasks.task import Task
 from ..tasks.task_lists import TaskHistory
 from .config import GuestConfig, fetch_machines_with_configs
+from .machines import is_node_silent
 from .volumes import DeviceKind
 
 LIVE_RESTORE_ERROR = "live-restore failed"  # `pbs_live_restore` in QemuServer.pm
@@ -35,7 +36,7 @@ def fetch_vms_left_without_disks(
     candidates = [
         machine
         for machine in machines
-        if machine.status != "unknown" and machine.vm_id in history.failed_ids
+        if machine.vm_id in history.failed_ids and not is_node_silent(history.reader, machine)
         if machine.vm_id not in restoring_ids and list_failed_restores(history, machine)
     ]
     return [

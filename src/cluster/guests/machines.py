@@ -15,7 +15,7 @@ from dataclasses import replace
 from ...models import HIBERNATION_LOCK, KINDS, Machine, RunningTask
 from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.endpoints import PERMISSIONS, RESOURCES, ResourceRow
+from ...transport.endpoints import NODE_STATUS, PERMISSIONS, RESOURCES, ResourceRow
 from ...transport.permissions import can_audit_all_guests
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
@@ -88,6 +88,11 @@ def probe_sees_all_guests(reader: ClusterReader) -> bool:
     )
 
 
+def is_node_silent(reader: ClusterReader, machine: Machine) -> bool:
+    """Whether a machine's node may be down. An unknown status can also just be outdated."""
+    return machine.status == "unknown" and machine.node not in reader.reporting
+
+
 def has_missed_guest_list(reader: ClusterReader, machine: Machine) -> bool:
     """Whether a machine's guest list was requested, but has not confirmed its status."""
     if machine.live:
@@ -99,12 +104,21 @@ def has_missed_guest_list(reader: ClusterReader, machine: Machine) -> bool:
     return is_requested and reader.get_cache_age(cached_list, machine.node) is None
 
 
+def get_cached_list_age(reader: ClusterReader, machine: Machine) -> float:
+    """Return the age of the cached guest list that has confirmed a reported status, or 0."""
+    cached_list = CACHED_GUEST_LISTS[machine.type]
+    if machine.live or not reader.has_requested(cached_list, machine.node):
+        return 0
+    return reader.get_cache_age(cached_list, machine.node) or 0
+
+
 def probe_old_qemu_state(reader: ClusterReader, vm: Machine) -> bool:
     """Whether a state such as `paused` rests on an overdue report of pvestatd."""
     live_status = build_live_status_endpoint(vm)
     if reader.has_requested(live_status) and reader.peek(live_status) is not None:
         return False
-    return reader.pvestatd.probe_overdue(vm.node)
+    # A plain list must not wait for a node's status.
+    return reader.has_requested(NODE_STATUS, vm.node) and reader.pvestatd.probe_overdue(vm.node)
 
 
 def _fetch_lists_unless_confirmed(

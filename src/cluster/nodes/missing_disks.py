@@ -30,6 +30,7 @@ from ..guests.config_search import (
     fetch_first_configs,
     record_unchecked_guests,
 )
+from ..guests.machines import is_node_silent
 from ..guests.replication_jobs import REPLICATION_JOBS
 from ..guests.volumes import Volume
 from ..storage.storages import fetch_node_storages
@@ -84,7 +85,7 @@ def fetch_missing_disks(
 
 
 def _probe_protected(reader: ClusterReader, machine: Machine) -> bool:
-    if len(reader.nodes) < 2 or machine.status == "unknown":
+    if len(reader.nodes) < 2 or is_node_silent(reader, machine):
         return False
     return probe_moved_by_ha(reader, machine) and not probe_unreachable(reader, machine.node)
 

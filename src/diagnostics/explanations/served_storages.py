@@ -46,7 +46,7 @@ def explain_exported_storages(
     return [f"Node {node} serves {_describe_storages(storages)}. While {node} is down, {outage}."]
 
 
-def describe_stopped_servers(matches: list[ServedStorage]) -> str:
+def describe_stopped_servers(matches: list[ServedStorage], qualifier: str = "") -> str:
     """Name the stopped guests that match one inactive storage, or return "" if none does."""
     if not matches:
         return ""
@@ -54,7 +54,8 @@ def describe_stopped_servers(matches: list[ServedStorage]) -> str:
     evidence = "name" if parse_host_name(matches[0].storage) else "address"
     step = inflect(matches, "Start it", "Start only the current server, and")
     return (
-        f"{guests} {inflect(matches, 'is stopped, and has', 'are stopped, and have')} the "
+        f"{guests} {inflect(matches, 'is', 'are')} stopped{qualifier}, and "
+        f"{inflect(matches, 'has', 'have')} the "
         f"{evidence} of the storage's server. {step} only if no other machine has taken over "
         f"that {evidence}."
     )

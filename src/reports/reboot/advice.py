@@ -128,6 +128,7 @@ def fetch_reboot_impact_details(selection: Selection) -> Details:
     risks = [
         *quorum.risks,
         *_describe_running_tasks(selection),
+        *_describe_unknown_machines(reboot),
         *migration.risks,
         *_explain_limits_of_ha(reboot),
     ]
@@ -180,6 +181,17 @@ def _describe_running_tasks(selection: Selection) -> list[str]:
         tasks = join_truncated(recent)
         lines.append(f"Wait for running tasks to finish before rebooting {node}: {tasks}.")
     return lines
+
+
+def _describe_unknown_machines(reboot: Reboot) -> list[str]:
+    unknown = [m for m in reboot.machines if m.node == reboot.node and m.status == "unknown"]
+    if not unknown:
+        return []
+    text = (
+        f"{format_names_or_ids(unknown)} may be running (status unknown), which this advice does "
+        f"not take into account. Call list_machines again before rebooting {reboot.node}."
+    )
+    return [text]
 
 
 def _explain_outcomes(

@@ -6,7 +6,7 @@ from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_task_at
 from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_resource, set_response
-from tests.support.scenarios import NOW, healthy_recording
+from tests.support.scenarios import NOW, healthy_recording, put_under_ha
 
 VMS, NODE_STATUS = "/nodes/pve1/qemu", "/nodes/pve1/status"
 LIVE_STATUS = "/nodes/pve1/qemu/100/status/current"
@@ -19,15 +19,18 @@ STOPPED = set_machine("qemu/100", status="stopped", uptime=0)
 STOP_WARNING = "WARNING: VM 100 (web) on pve1"
 
 
+def build_recording(*overrides, report_age=200):
+    """Return the cluster with a report of pve1 that has a certain age."""
+    recorded = healthy_recording(*overrides)
+    if status := recorded["before"][NODE_STATUS]["data"]:
+        status["uptime"] += report_age
+    return recorded
+
+
 @pytest.fixture
 def start_cluster(monkeypatch):
-    """Provide a function that starts the cluster with a report of pve1 that has a certain age."""
-
-    def start(*overrides, report_age=200):
-        recorded = healthy_recording(*overrides)
-        if status := recorded["before"][NODE_STATUS]["data"]:
-            status["uptime"] += report_age
-        cluster = ChangingCluster(recorded)
+    def start(*overrides, **options):
+        cluster = ChangingCluster(build_recording(*overrides, **options))
         cluster.start(monkeypatch)
         return cluster
 
@@ -82,7 +85,11 @@ def test_the_advice_on_a_reboot_does_not_rest_on_an_outdated_status(start_cluste
     start_cluster(FAILED_LIST, set_resource("qemu/100", status="paused"), add_task("qmresume"))
     notes = new_client().get_all_machines(node="pve1").notes
     assert [note for note in notes if "VM 100" in note] == [
-        "At boot, pve1 tries to start VM 100 (web): status unknown, and Start at boot is on."
+        (
+            "VM 100 (web) may be running (status unknown), which this advice does not take into "
+            "account. Call list_machines again before rebooting pve1."
+        ),
+        "At boot, pve1 tries to start VM 100 (web): status unknown, and Start at boot is on.",
     ]
 
 
@@ -167,3 +174,41 @@ def test_a_qemu_state_that_a_lookup_has_read_needs_no_qualifier(start_cluster):
     assert "VM 100 (web) on pve1 is paused. " in str(
         new_client().get_all_machines(name="100").notes
     )
+
+
+@pytest.mark.parametrize(("report_age", "status"), [(0, "stopped"), (280, "unknown")])
+def test_the_tasks_upid_dates_the_report_if_the_node_does_not(start_cluster, report_age, status):
+    (node,) = (row for row in healthy_recording()["before"]["/nodes"]["data"] if "pve1" in str(row))
+    start = add_task("qmstart", 240, uptime=node["uptime"] + report_age - 240)
+    start_cluster(FAILED_LIST, set_response(NODE_STATUS, None, 500), REPORTED_STOPPED, start)
+    assert look_up().status == status
+
+
+@pytest.mark.parametrize(("status", "is_listed"), [("unknown", True), ("stopped", False)])
+def test_a_filter_goes_by_the_unknown_status(start_cluster, status, is_listed):
+    start_cluster(FAILED_LIST, REPORTED_STOPPED, add_task("qmstart"))
+    machines = new_client().get_all_machines(status=status)
+    assert any(machine.vm_id == 100 for machine in machines) is is_listed
+
+
+def test_a_list_that_was_cached_before_a_start_shows_no_crash(start_cluster):
+    state = STOPPED, set_machine("qemu/103", uptime=1), set_machine("qemu/112", uptime=1)
+    state += (add_task("qmshutdown", 5000),)
+    cluster = start_cluster(*state)
+    client = new_client()
+    assert not list_problems(client)
+    cluster.clock.sleep(25)
+    faults = FAILED_LIST, set_response(LIVE_STATUS, None, 500)
+    cluster.change_to(build_recording(*state, add_task("qmstart", -2), *faults))
+    assert not list_problems(client)
+
+
+def test_an_unknown_status_keeps_the_findings_on_the_configuration(start_cluster):
+    start_cluster(FAILED_LIST, put_under_ha("qemu/100"), REPORTED_STOPPED, add_task("qmstart"))
+    assert "HA may move a guest to a node where it cannot start" in str(list_problems())
+
+
+def test_a_plain_list_does_not_wait_for_the_age_of_a_qemu_state(start_cluster):
+    cluster = start_cluster(set_resource("qemu/100", status="paused"))
+    assert "VM 100 (web)" in str(new_client().get_all_machines().notes)
+    assert not cluster.requests_to(NODE_STATUS)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from ....cluster.backups.included_volumes import ExcludedVolume
 from ....cluster.guests.config import fetch_optional_configs
+from ....cluster.guests.machines import is_node_silent
 from ....cluster.guests.volumes import parse_disk_size, parse_mount_path
 from ....cluster.history.lifetimes import list_own_tasks
 from ....cluster.tasks.task_lists import TaskHistory
@@ -46,7 +47,7 @@ def _explain_volumes(
 ) -> str:
     """List the volumes. Only the configurations of those that the list names are read."""
     named_ids = {volume.vm_id for volume in volumes[:MAX_NAMES]}
-    named = (m for m in machines if m.vm_id in named_ids and m.status != "unknown")
+    named = (m for m in machines if m.vm_id in named_ids and not is_node_silent(reader, m))
     configs = fetch_optional_configs(reader, named)
     return join_truncated(_format_volume(v, configs.get(v.vm_id, {})) for v in volumes)
 

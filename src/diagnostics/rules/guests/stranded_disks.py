@@ -6,6 +6,7 @@ error such as "dataset does not exist", which reads as if the data were lost.
 
 from ....cluster.backups.replication import fetch_replica_nodes
 from ....cluster.guests.config_search import fetch_first_configs
+from ....cluster.guests.machines import is_node_silent
 from ....cluster.history.lifetimes import MIGRATION_TYPES, get_lifetime
 from ....cluster.history.runs import fetch_runs
 from ....cluster.storage.storages import fetch_node_storages
@@ -35,7 +36,7 @@ def _fetch_owners_of_local_disks(reader: ClusterReader, machines: list[Machine])
     if len(reader.nodes) < 2:
         return []
     local = {storage.storage for storage in fetch_node_storages(reader, []) if not storage.shared}
-    configs = fetch_first_configs(reader, [m for m in machines if m.status != "unknown"])
+    configs = fetch_first_configs(reader, [m for m in machines if not is_node_silent(reader, m)])
     return [machine for machine, config in configs if local.intersection(config.storages)]
 
 

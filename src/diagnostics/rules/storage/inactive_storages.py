@@ -69,10 +69,12 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     servers = fetch_stopped_servers(context.reader, statuses, machines, machines)
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
         nodes = sorted(storage.nodes[0] for storage in group)
+        matches = [server for server in servers if server.storage["storage"] == name]
+        is_reported = context.is_storage_list and not all(match.guest.live for match in matches)
         text = join_present(
             f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}.",
             _explain_isos(context, name, nodes),
-            describe_stopped_servers([s for s in servers if s.storage["storage"] == name]),
+            describe_stopped_servers(matches, LAST_KNOWN if is_reported else ""),
             _explain_inactive_storage(context, group[0], nodes),
             separator=" ",
         )

@@ -13,6 +13,7 @@ from ....cluster.guests.config import (
     fetch_optional_configs,
 )
 from ....cluster.guests.config_search import MAX_CONFIG_LOOKUPS
+from ....cluster.guests.machines import is_node_silent
 from ....cluster.guests.volumes import VolumeKind
 from ....cluster.storage.shared_space import fetch_zfs_pool_name
 from ....cluster.storage.storages import holds_guest_disks
@@ -87,13 +88,10 @@ def _probe_has_all_configs(reader: ClusterReader, machines: list[Machine]) -> bo
 
 
 def _fetch_possible_users(context: RuleContext, group: list[Storage]) -> list[Machine]:
-    """Return the machines of a space's nodes, except those of a node that may be down."""
-    reporting = context.reader.reporting
     return [
         machine
         for machine in context.fetch_all_machines()
-        if machine.node in group[0].nodes
-        if machine.status != "unknown" or machine.node in reporting
+        if machine.node in group[0].nodes and not is_node_silent(context.reader, machine)
     ]
 
 

@@ -31,6 +31,7 @@ from ....cluster.forecast.backup_peaks import BackupPeak
 from ....cluster.forecast.forecasts import Forecast, has_good_news
 from ....cluster.guests.bind_mounts import fetch_mounted_storages
 from ....cluster.guests.config import fetch_configs
+from ....cluster.guests.machines import is_node_silent
 from ....cluster.guests.volumes import VolumeKind
 from ....cluster.storage.shared_space import (
     ROOT_DISK,
@@ -281,7 +282,8 @@ def _probe_holds_containers(context: RuleContext, group: list[Storage]) -> bool:
     containers = [
         machine
         for machine in machines
-        if machine.type == "lxc" and machine.node in group[0].nodes and machine.status != "unknown"
+        if machine.type == "lxc" and machine.node in group[0].nodes
+        if not is_node_silent(context.reader, machine)
     ]
     configs = fetch_configs(context.reader, containers).values()
     return any(names.intersection(config.storages) for config in configs)
@@ -305,7 +307,7 @@ def _probe_unused_by_guests(context: RuleContext, group: list[Storage]) -> bool:
     )
     if may_be_hidden or (first.shared and not context.is_cluster_wide):
         return False
-    configs = fetch_configs(reader, (m for m in machines if m.status != "unknown")).values()
+    configs = fetch_configs(reader, (m for m in machines if not is_node_silent(reader, m))).values()
     used = {v.storage for config in configs for v in config.volumes if v.kind is not VolumeKind.ISO}
     for config in configs:
         used |= fetch_mounted_storages(reader, first.nodes[0], config)
