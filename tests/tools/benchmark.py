@@ -34,7 +34,14 @@ from tests.tools.soak import run_soak
 
 LATENCY = 0.02
 ROUNDS = 30
-HEADLINE_TOOLS = ("list_machines", "list_infrastructure")
+LOOKUP = {"name": "app-0010"}
+HEADLINE_CLUSTERS = ((1, 14), (16, 400))  # nodes and machines
+HEADLINE_CALLS = {
+    "list_machines": ("list_machines", {}),
+    "lookup": ("list_machines", LOOKUP),
+    "list_infrastructure": ("list_infrastructure", {}),
+    "list_storage": ("list_storage", {}),
+}
 REPEATED_ROUNDS = 20
 PAUSED_ROUNDS = 10  # even, because every second overview finds the task lists in the cache
 # The baseline for the start time: the SDK alone, configured as in this server.
@@ -67,6 +74,7 @@ AGENT_LATENCIES = (LATENCY, 0.3)
 AGENT_VM_COUNTS = (3, 10, 30, 100)
 SILENT_AGENT_COUNTS = (0, 1, 6)
 AGENT_ROUNDS = 3
+LOOKUP_GUESTS = 30
 VISITED_CLUSTERS = ((1, 14), (1, 30), (3, 30), (16, 400))  # nodes and machines
 DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
@@ -174,34 +182,34 @@ def print_figures(
 
 
 def measure_headline_times(checkouts: list[Path]) -> None:
-    """Print the cost of the two main lists, both after a pause and repeated at once.
+    """Print the cost of the main calls, both after a pause and repeated at once."""
+    for nodes, machines in HEADLINE_CLUSTERS:
+        with serve_in_subprocess(nodes, machines, LATENCY) as environ:
+            measure_headline_calls(checkouts, environ, f"{machines} machines")
 
-    Each tool has its own servers, so that one server is measured while the others pause.
-    """
-    with serve_in_subprocess(16, 400, LATENCY) as environ, ExitStack() as stack:
-        servers_by_tool = {
-            tool: [stack.enter_context(start_server(path, environ)) for path in checkouts]
-            for tool in HEADLINE_TOOLS
-        }
-        for tool, servers in servers_by_tool.items():
-            runs = [partial(call_tool, server, tool) for server in servers]
-            print_row(f"{tool} repeated at once", measure_times(runs, REPEATED_ROUNDS))
 
-        def pause_and_measure(server: Server, tool: str) -> dict[str, float]:
-            time.sleep((KEEP_ALIVE_TIMEOUT + 0.2) / len(HEADLINE_TOOLS) / len(checkouts))
-            return measure_call(server, tool)
+def measure_headline_calls(checkouts: list[Path], environ: dict[str, str], cluster: str) -> None:
+    """Each call has its own servers, so that one server is measured while the others pause."""
 
+    def pause_and_run(run: Callable[[], dict[str, float]]) -> dict[str, float]:
+        time.sleep((KEEP_ALIVE_TIMEOUT + 0.2) / len(HEADLINE_CALLS) / len(checkouts))
+        return run()
+
+    with ExitStack() as stack:
+        runs_by_call = {}
+        for call, (tool, arguments) in HEADLINE_CALLS.items():
+            servers = [stack.enter_context(start_server(path, environ)) for path in checkouts]
+            runs = [partial(call_tool, server, tool, **arguments) for server in servers]
+            print_row(f"{call}, {cluster}, repeated", measure_times(runs, REPEATED_ROUNDS))
+            runs_by_call[call] = [partial(measure_call, s, tool, **arguments) for s in servers]
         rounds = [
-            {
-                tool: [pause_and_measure(server, tool) for server in servers]
-                for tool, servers in servers_by_tool.items()
-            }
+            {call: list(map(pause_and_run, runs)) for call, runs in runs_by_call.items()}
             for _ in range(PAUSED_ROUNDS + 1)
         ][1:]  # the first round follows no full pause
-    for tool in HEADLINE_TOOLS:
-        for name in rounds[0][tool][0]:
-            figures = [[call[name] for call in calls[tool]] for calls in rounds]
-            print_row(f"{tool} after a pause: {name}", figures)
+    for call in HEADLINE_CALLS:
+        for name in rounds[0][call][0]:
+            figures = [[run[name] for run in runs[call]] for runs in rounds]
+            print_row(f"{call}, {cluster}, paused: {name}", figures)
 
 
 def measure_startup_times(checkouts: list[Path]) -> None:
@@ -356,6 +364,22 @@ def measure_first_details(checkout: Path, environ: dict[str, str], vms: int) -> 
     return {"time": milliseconds, "addresses": addresses, "disks": disks}
 
 
+def measure_lookups(checkouts: list[Path]) -> None:
+    """Print the time of a server's first lookup of a running guest, at two latencies."""
+
+    def look_up(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
+        with start_server(checkout, environ) as server:
+            server.request("tools/list")
+            time.sleep(FIRST_CALL_PAUSE)
+            return {"time": measure_time(partial(call_tool, server, "list_machines", **LOOKUP))}
+
+    for latency in AGENT_LATENCIES:
+        with serve_in_subprocess(1, LOOKUP_GUESTS, latency) as environ:
+            runs = [partial(look_up, checkout, environ) for checkout in checkouts]
+            label = f"lookup among {LOOKUP_GUESTS} guests, {1000 * latency:.0f} ms"
+            print_figures(label, runs, SLOW_CALL_ROUNDS)
+
+
 def measure_guest_checks(checkouts: list[Path]) -> None:
     """Print the time of a server's first two overviews, with and without the checks in guests."""
 
@@ -430,6 +454,7 @@ MEASUREMENT_BY_OPTION = {
     "upgrades": measure_upgrades,
     "agents": measure_agents,
     "guests": measure_guest_checks,
+    "lookups": measure_lookups,
     "growth": measure_growth,
 }
 
