@@ -35,12 +35,7 @@ from ..cluster.guests.config_search import (
 from ..cluster.guests.machines import fetch_machines
 from ..cluster.guests.networks import parse_mac
 from ..diagnostics.rules.base import Finding, Severity
-from ..models import Machine
-from ..text.formatting import group_by, inflect
-from ..text.names import join_machine_names
-from ..transport.reader import ClusterReader
-from .selection import Details, Selection
-from .shared_addresses import (
+from ..diagnostics.rules.inside.addresses import (
     StartConflict,
     check_running_guests,
     check_starts_at_boot,
@@ -48,6 +43,11 @@ from .shared_addresses import (
     find_start_conflicts,
     list_addresses,
 )
+from ..models import Machine
+from ..text.formatting import group_by, inflect
+from ..text.names import join_machine_names
+from ..transport.reader import ClusterReader
+from .selection import Details, Selection
 
 
 class ReportedAddress(NamedTuple):

@@ -24,11 +24,10 @@ from ..transport.endpoints import NODE_STATUS
 from . import details as machine_details
 from .activity import fetch_activity
 from .address_conflicts import fetch_address_conflicts
-from .boot_orders import fetch_boot_order_note
 from .file_systems import fetch_mount_point_details
 from .filters import MAX_MACHINES_WITH_DEFAULT_DETAILS, MAX_MACHINES_WITH_REQUESTED_DETAILS
-from .frozen_vms import fetch_frozen_vms
 from .guest_settings import fetch_guest_settings
+from .inside_vms import fetch_boot_order_note, fetch_frozen_vms
 from .machine_notes import fetch_machine_notes
 from .past_details import fetch_backup_details, fetch_retention_details, fetch_stop_details
 from .reboot.advice import (

@@ -13,8 +13,8 @@ from collections.abc import Collection
 from itertools import zip_longest
 
 from src.app.rendering.rows import EMPTY_CELL
+from src.diagnostics.rules.inside.visits import Obstacle
 from src.reports.infrastructure import NO_PROBLEMS
-from src.reports.vm_visits import Obstacle
 from src.text.sanitize import quote_proxmox
 from tests.support.mcp_client import Answer
 

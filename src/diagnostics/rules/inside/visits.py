@@ -11,19 +11,19 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import NamedTuple
 
-from ..cluster.backups.backups import NO_BACKUP
-from ..cluster.backups.record import BackupRecord
-from ..cluster.guests.agent import NEEDS_VM_MONITOR, fetch_file_systems, lacks_vm_monitor
-from ..cluster.guests.heartbeat import has_balloon_report
-from ..cluster.guests.machines import build_live_status_endpoint, parse_live_status
-from ..cluster.history.running_tasks import probe_runs_only_for_backup
-from ..diagnostics.rules.base import Finding
-from ..models import FileSystem, Machine, ProxmoxError
-from ..text.formatting import group_by
-from ..transport import agent_queue
-from ..transport.errors import LockUnknownError, MayBeQuiescedError, is_timeout, is_unanswered
-from ..transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
-from ..transport.values import parse_bool
+from ....cluster.backups.backups import NO_BACKUP
+from ....cluster.backups.record import BackupRecord
+from ....cluster.guests.agent import NEEDS_VM_MONITOR, fetch_file_systems, lacks_vm_monitor
+from ....cluster.guests.heartbeat import has_balloon_report
+from ....cluster.guests.machines import build_live_status_endpoint, parse_live_status
+from ....cluster.history.running_tasks import probe_runs_only_for_backup
+from ....models import FileSystem, Machine, ProxmoxError
+from ....text.formatting import group_by
+from ....transport import agent_queue
+from ....transport.errors import LockUnknownError, MayBeQuiescedError, is_timeout, is_unanswered
+from ....transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
+from ....transport.values import parse_bool
+from ..base import Finding
 from .frozen_vms import check_frozen_vms
 
 LAST_VISIT_START = 6.5  # seconds into the call, which leaves the time for one silent agent

@@ -4,10 +4,14 @@ from itertools import pairwise
 
 import pytest
 
+from src.diagnostics.rules.inside.file_systems import (
+    MAY_BE_INTENDED,
+    build_vm_file_systems,
+    check_system_disks,
+)
+from src.diagnostics.rules.inside.visits import Obstacle
 from src.models import FileSystem, Machine
-from src.reports.file_systems import MAY_BE_INTENDED, build_vm_file_systems, check_system_disks
-from src.reports.inside_guests import DETAILS_HINT, NEVER_SEEN
-from src.reports.vm_visits import Obstacle
+from src.reports.infrastructure import DETAILS_HINT, NEVER_SEEN
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
 from tests.support.faults import delay_response

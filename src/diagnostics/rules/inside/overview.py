@@ -7,41 +7,33 @@ only if no request has timed out. They give no good news, because each of them c
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from ..cluster.backups.backups import fetch_backup_jobs, find_due_backups
-from ..cluster.backups.record import fetch_backup_record
-from ..cluster.guests.config_search import MAX_CONFIG_LOOKUPS, GuestConfigs, fetch_configs_in_pairs
-from ..diagnostics.rules.base import Finding, RuleContext, Severity, record_errors_as_unchecked
-from ..models import Machine
-from ..text.formatting import group_by
-from ..text.names import format_names_or_ids
-from ..transport.reader import ClusterReader
+from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
+from ....cluster.backups.record import fetch_backup_record
+from ....cluster.guests.config_search import (
+    MAX_CONFIG_LOOKUPS,
+    GuestConfigs,
+    fetch_configs_in_pairs,
+)
+from ....models import Machine
+from ....text.formatting import group_by
+from ....text.names import format_names_or_ids
+from ....transport.reader import ClusterReader
+from ..base import Finding, RuleContext, Severity, record_errors_as_unchecked
+from .addresses import check_running_guests, check_starts_at_boot, may_start_at_boot
 from .boot_orders import describe_boot_orders
 from .file_systems import build_vm_file_systems, check_system_disks
-from .filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
-from .shared_addresses import check_running_guests, check_starts_at_boot, may_start_at_boot
-from .vm_visits import PERMANENT_OBSTACLES, Visit, fetch_visits, probe_node_responds
-
-DETAILS_HINT = (
-    "disk usage inside VMs, frozen VMs, boot orders without a disk, and address conflicts within a "
-    "node: use list_machines with details=true, for up to "
-    f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} machines at a time"
-)
-NEVER_SEEN = (
-    "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict: the "
-    "checks cannot detect every kind (list_machines with details=true looks for more kinds of "
-    "conflict)"
-)
+from .visits import PERMANENT_OBSTACLES, Visit, fetch_visits, probe_node_responds
 
 
 class GuestChecks(NamedTuple):
-    """The findings inside the guests, and the line on what the answer cannot have seen there."""
+    """The result of the checks inside the guests."""
 
     findings: list[Finding]
-    not_checked: str
+    has_run: bool = True
     has_read_guests: bool = False  # every online node has responded, with each configuration
 
 
-SKIPPED = GuestChecks([], DETAILS_HINT)
+SKIPPED = GuestChecks([], has_run=False)
 
 
 def fetch_guest_checks(context: RuleContext) -> GuestChecks:
@@ -82,7 +74,7 @@ def _fetch_checks(context: RuleContext, guests: list[Machine]) -> GuestChecks:
     ]
     _record_unknown_usage(reader, visits)
     all_respond = all(probe_node_responds(reader, node) for node in reader.online)
-    return GuestChecks(findings, NEVER_SEEN, all_respond and len(configs) == len(compared))
+    return GuestChecks(findings, has_read_guests=all_respond and len(configs) == len(compared))
 
 
 def _check_file_systems(visits: list[Visit], configs: GuestConfigs) -> Iterator[Finding]:

@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator
 
-from ..cluster.guests.heartbeat import MIN_SILENT_MINUTES, RESUME_GRACE_SECONDS, fetch_freeze_times
-from ..cluster.tasks.task_lists import TaskHistory
-from ..diagnostics.rules.base import Finding, Severity
-from ..models import Machine
-from .selection import Details, Selection
-
-
-def fetch_frozen_vms(selection: Selection) -> Details:
-    return Details(findings=list(check_frozen_vms(selection.history, selection.live)))
+from ....cluster.guests.heartbeat import (
+    MIN_SILENT_MINUTES,
+    RESUME_GRACE_SECONDS,
+    fetch_freeze_times,
+)
+from ....cluster.tasks.task_lists import TaskHistory
+from ....models import Machine
+from ..base import Finding, Severity
 
 
 def check_frozen_vms(history: TaskHistory, machines: list[Machine]) -> Iterator[Finding]:

@@ -4,13 +4,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from ..cluster.guests.config import GuestConfig
-from ..cluster.guests.config_search import GuestConfigs
-from ..cluster.nodes.reboot_impact import is_locked_at_boot
-from ..diagnostics.rules.base import Finding, Severity
-from ..models import Machine
-from ..text.formatting import group_by, inflect, join_truncated
-from ..text.names import join_machine_labels, join_machine_names
+from ....cluster.guests.config import GuestConfig
+from ....cluster.guests.config_search import GuestConfigs
+from ....cluster.nodes.reboot_impact import is_locked_at_boot
+from ....models import Machine
+from ....text.formatting import group_by, inflect, join_truncated
+from ....text.names import join_machine_labels, join_machine_names
+from ..base import Finding, Severity
 
 type NetworkAddress = tuple[str, str]  # Example: ("vmbr0 VLAN 20", "IP address 10.0.0.53")
 

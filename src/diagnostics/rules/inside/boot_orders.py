@@ -1,10 +1,8 @@
 """Name the VMs whose boot order has no disk."""
 
-from ..cluster.guests.config import fetch_machines_with_configs
-from ..cluster.guests.config_search import GuestConfigs
-from ..text.formatting import inflect
-from ..text.names import format_names_or_ids
-from .selection import Details, Selection
+from ....cluster.guests.config_search import GuestConfigs
+from ....text.formatting import inflect
+from ....text.names import format_names_or_ids
 
 UNUSED_DISK_ADVICE = "If an unused disk has the operating system, first attach it under Hardware."
 # A reboot asks the guest to shut down, and waits for that (`vm_reboot` in QemuServer.pm).
@@ -12,13 +10,6 @@ RESTART_ADVICE = (
     "If a running VM's console shows that it has not booted, a corrected order needs a forced stop "
     "and a start, because the firmware ignores a reboot."
 )
-
-
-def fetch_boot_order_note(selection: Selection) -> Details:
-    """The machines must have their addresses: a VM that reports one has booted from somewhere."""
-    silent = [m for m in selection.live if m.type == "qemu" and not (m.template or m.addresses)]
-    note = describe_boot_orders(fetch_machines_with_configs(selection.reader, silent))
-    return Details(notes=[note] if note else [])
 
 
 def describe_boot_orders(configs: GuestConfigs) -> str:
