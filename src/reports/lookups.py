@@ -16,7 +16,7 @@ from ..transport.endpoint import Endpoint
 from ..transport.endpoints import NODE_STATUS, NODES, RESOURCES
 from ..transport.failover import choose_url
 from ..transport.reader import ClusterReader, build_unknown_node_error
-from .infrastructure import fetch_nodes_with_zfs_cache
+from .infrastructure.report import fetch_nodes_with_zfs_cache
 from .storages import FRESH_NODE_STORAGE, fetch_storages_with_details
 
 

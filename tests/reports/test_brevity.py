@@ -11,8 +11,8 @@ import pytest
 from src.app.rendering.response import MAX_RESPONSE_CHARS, render
 from src.app.rendering.rows import format_machine_table
 from src.models import Event, Machine, Period, Storage, Totals, Usage
-from src.reports.infrastructure import InfrastructureReport
-from src.reports.machines import MachineReport
+from src.reports.infrastructure.report import InfrastructureReport
+from src.reports.machines.report import MachineReport
 from src.reports.sections import Layout, Section
 from src.reports.storages import StorageReport
 from tests.support.cluster import GIB

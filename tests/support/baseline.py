@@ -14,7 +14,7 @@ from itertools import zip_longest
 
 from src.app.rendering.rows import EMPTY_CELL
 from src.diagnostics.rules.inside.visits import Obstacle
-from src.reports.infrastructure import NO_PROBLEMS
+from src.reports.infrastructure.report import NO_PROBLEMS
 from src.text.sanitize import quote_proxmox
 from tests.support.mcp_client import Answer
 

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import psutil
 
-from src.reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
+from src.reports.machines.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from tests.support.process import ROOT, Server
 from tests.tools.large_cluster import (
     BACKUP_STATES,

@@ -12,7 +12,7 @@ import pytest
 
 from src.app.check import run_check
 from src.client import ProxmoxClient
-from src.reports.file_systems import MAY_BE_LOCKED
+from src.reports.machines.details.file_systems import MAY_BE_LOCKED
 from src.transport import agent_queue
 from src.transport.agent_queue import FAILED_REQUEST, AgentQuery, AgentQueue
 from src.transport.errors import CallCancelledError

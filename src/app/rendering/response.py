@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from ...models import FULL, Infrastructure, Machine, Machines, PowerResult, Storages
-from ...reports.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
+from ...reports.machines.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 from ...reports.sections import Layout, Report
 from ...text.formatting import join_present, pluralize
 from . import rows

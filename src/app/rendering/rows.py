@@ -13,7 +13,7 @@ from ...diagnostics.usage.figures import (
     is_memory_on_node_notable,
 )
 from ...models import HIBERNATION_LOCK, Disk, GuestMemory, Machine, Node, Period, Storage, share
-from ...reports.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
+from ...reports.machines.filters import MAX_MACHINES_WITH_DEFAULT_DETAILS
 from ...text.formatting import (
     format_bytes,
     format_duration,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from src.reports.infrastructure import NEVER_SEEN
+from src.reports.infrastructure.report import NEVER_SEEN
 from tests.support.faults import DEFAULT_CERT, PVE3_OFFLINE, set_node_certificate
 from tests.support.overrides import (
     apply_to_all_nodes,

@@ -420,7 +420,7 @@ class ProblemClusterReplay(Replay):
             self.findings = run_rules(rules, context)
             return self.findings
 
-        monkeypatch.setattr("src.reports.infrastructure.run_rules", record_findings)
+        monkeypatch.setattr("src.reports.infrastructure.report.run_rules", record_findings)
         return super().start(monkeypatch)
 
     def call_list_infrastructure(self, faults):

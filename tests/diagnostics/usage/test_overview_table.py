@@ -814,7 +814,7 @@ def test_the_requests_displace_nothing_on_a_slow_link_beside_a_hung_node(ask, mo
 
     monkeypatch.setattr("tests.support.replay.ROUND_TRIP_SECONDS", 0.3)
     overview, seconds = call()
-    monkeypatch.setattr("src.reports.infrastructure.fetch_figures_over_time", lambda *_: [])
+    monkeypatch.setattr("src.reports.infrastructure.report.fetch_figures_over_time", lambda *_: [])
     without, seconds_without = call()
     assert sum(note.count(" on pve1 50%") for note in overview.notes) == 4
     assert (overview.attention, overview.done) == (without.attention, without.done)

@@ -13,7 +13,7 @@ from src.diagnostics.usage import records
 from src.diagnostics.usage.analysis import fetch_analysis
 from src.diagnostics.usage.samples import Metric
 from src.models import Machine
-from src.reports.machines import MachineReport
+from src.reports.machines.report import MachineReport
 from src.reports.sections import Layout, Section
 from src.text.formatting import format_percent
 from src.text.times import DAY, HOUR, MINUTE, WEEK
@@ -529,7 +529,9 @@ def test_the_table_adds_no_request_field_or_finding(monkeypatch):
         return answer.data, replay.source_by_path.keys()
 
     data, paths = call()
-    monkeypatch.setattr("src.reports.usage.fetch_analysis", lambda *args: fetch_analysis(*args[:5]))
+    monkeypatch.setattr(
+        "src.reports.machines.details.usage.fetch_analysis", lambda *args: fetch_analysis(*args[:5])
+    )
     data_without_table, paths_without_table = call()
     (table,) = set(data["notes"]) - set(data_without_table["notes"])
     data["notes"].remove(table)

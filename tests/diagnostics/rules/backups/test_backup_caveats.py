@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from src.reports.infrastructure import NEVER_SEEN
+from src.reports.infrastructure.report import NEVER_SEEN
 from tests.support.backup_nights import (
     LAST_NIGHT,
     NIGHTLY_JOB,

@@ -11,7 +11,7 @@ from src.diagnostics.rules.inside.file_systems import (
 )
 from src.diagnostics.rules.inside.visits import Obstacle
 from src.models import FileSystem, Machine
-from src.reports.infrastructure import DETAILS_HINT, NEVER_SEEN
+from src.reports.infrastructure.report import DETAILS_HINT, NEVER_SEEN
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import add_task_at
 from tests.support.faults import delay_response

@@ -1,0 +1,1 @@
+"""The overview, which is the answer of list_infrastructure, and the nodes' past usage in it."""

@@ -1,0 +1,5 @@
+"""The fetchers of list_machines, one module per subject. They run in parallel threads.
+
+Each takes the `Selection`, and returns `Details`: fields for the machines' rows, lines for the
+answer's sections, and the findings that concern only lists.
+"""

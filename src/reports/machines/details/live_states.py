@@ -1,0 +1,41 @@
+"""Fetch the QEMU states and balloon sizes, on which the other details depend."""
+
+from dataclasses import replace
+
+from ....cluster.guests.machines import build_live_status_endpoint, parse_live_status
+from ....cluster.history.running_tasks import probe_runs_only_for_backup
+from ....cluster.parsing import parse_ballooned_memory_used
+from ....models import Machine
+from ....text.formatting import format_bytes
+from ....transport.values import parse_int
+from ..selection import Details, Selection
+
+
+def list_vms_with_process(selection: Selection) -> list[Machine]:
+    return [machine for machine in selection.live if machine.type == "qemu" and machine.runs]
+
+
+def fetch_live_states(selection: Selection) -> Details:
+    """Fetch the current QEMU state and balloon size of each running VM from its node.
+
+    The state in /cluster/resources can be 10 s old.
+    """
+    details = Details()
+    for vm in list_vms_with_process(selection):
+        status = selection.reader.fetch_dict(build_live_status_endpoint(vm))
+        if status.get("status") != "running":
+            continue  # a stop since the tasks were read would look like a crash
+        live = replace(vm, status=parse_live_status(status, vm).status)
+        is_off = probe_runs_only_for_backup(selection.history, live)
+        details.update(vm, status=live.status, runs_only_for_backup=is_off)
+        balloon = parse_int(status.get("balloon"))
+        if balloon and vm.memory_total and balloon < vm.memory_total:
+            details.update(
+                vm,
+                memory_used=parse_ballooned_memory_used(status, vm, balloon),
+                memory_total=balloon,
+                ballooned=True,
+            )
+            configured = format_bytes(vm.memory_total)
+            details.notes.append(f"{vm.short} was ballooned down from {configured} of memory.")
+    return details
