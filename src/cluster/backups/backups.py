@@ -46,7 +46,7 @@ class BackupJob:
     missed_before: float  # a machine whose last backup ended before this time has missed one
 
     @property
-    def name(self) -> str:
+    def label(self) -> str:
         """The ID and the comment. Example: nightly ("Offsite copies")."""
         job_id, comment = self.config.id, self.config.comment
         return f"{job_id} ({quote(comment)})" if comment else job_id

@@ -48,7 +48,7 @@ def _check_skipped_machines(
     for (severity, node), group in groups.items():
         pronoun = inflect(group, "it", "them")
         restrictions = " ".join(
-            f"Backup job {job.name} lists {pronoun}, but is restricted to node "
+            f"Backup job {job.label} lists {pronoun}, but is restricted to node "
             f"{sanitize(job.config.node)}."
             for job in jobs
         )

@@ -55,7 +55,7 @@ def check_backup_jobs(
 
 
 def _describe_disabled(jobs: list[BackupJob]) -> str:
-    names = join_truncated(job.name for job in jobs)
+    names = join_truncated(job.label for job in jobs)
     return names and f"{names} {inflect(jobs, 'is', 'are')} disabled"
 
 
@@ -87,7 +87,7 @@ def _check_job_storages(
             text = f"needs {name}, which is disabled now. Its last run succeeded."
         else:
             text = f"cannot run while {name} is disabled. Enable it in Datacenter > Storage."
-        yield Finding(severity, f"Backup job {job.name} {text}")
+        yield Finding(severity, f"Backup job {job.label} {text}")
 
 
 def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator[Finding]:
@@ -96,7 +96,7 @@ def _check_job_contents(context: RuleContext, jobs: list[BackupJob]) -> Iterator
     Also report each job that refers to a deleted pool or a deleted machine.
     """
     reader = context.reader
-    endpoints = {job.name: build_included_volumes_endpoint(job.config.id) for job in jobs}
+    endpoints = {job.label: build_included_volumes_endpoint(job.config.id) for job in jobs}
     excluded: list[ExcludedVolume] = []
     for job_name, tree in reader.fetch_many(endpoints).items():
         if isinstance(tree, ProxmoxError):

@@ -49,7 +49,7 @@ def check_missed_runs(
             )
         text = join_present(
             _explain_last_backups(record, job, group),
-            f"The schedule of job {job.name} was last due {times.format_when(job.last_due)}, and "
+            f"The schedule of job {job.label} was last due {times.format_when(job.last_due)}, and "
             "that run was missed unless the job has changed since.",
             next_step,
             separator=" ",

@@ -76,7 +76,7 @@ def _explain_job_without_backups(context: RuleContext, job: BackupJob) -> str:
     unread = join_truncated(sorted(nodes - context.fetch_history().indexes.keys()))
     gap = f" Its runs on {unread} could not be checked." if unread else ""
     return (
-        f"Backup job {job.name} was due {when}, but none of its machines has a known backup on "
+        f"Backup job {job.label} was due {when}, but none of its machines has a known backup on "
         f"{format_target(job.target)}.{gap} {_explain_next_step(context, job)}"
     )
 
