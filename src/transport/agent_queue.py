@@ -9,6 +9,18 @@ Proxmox checks no lock before a query. A query that waits after our check, here 
 therefore arrive during a freeze. It occupies a pvedaemon worker for 3 s if the agent is silent, and
 for up to 8 s if the agent's command hangs.
 
+A query takes these steps. The names in parentheses are the callbacks in `AgentQuery`.
+
+1. The caller's thread: `Api.start_get` builds the query, and submits `send` to the call's throttle.
+2. A thread of that throttle: `send` ends a query that is cancelled or whose agent was just silent
+   (`raise_if_needless`). It waits for the VM's channel, and takes another call's result if one has
+   arrived meanwhile. Otherwise, it waits for one of the node's two places.
+3. The thread of that place: `_send_in_turn` waits for its turn and for the pause after the previous
+   query, and hands the query to the scheduler (`schedule`). It keeps the turn until the locks are
+   read, and the place until Proxmox responds.
+4. The scheduler's thread: `_check_and_fetch` reads the locks (`request_locks`, in the background so
+   that the wait can end), checks again that the query is wanted, and sends it (`fetch`).
+
 Known limits:
 
 - A backup or snapshot can begin just after the lock was read.
