@@ -354,12 +354,12 @@ def test_an_older_cluster_gets_a_gap_and_no_request(ask, monkeypatch, call):
     assert not [url for url in urls if "/apt/history" in url]
 
 
-@pytest.mark.usefixtures("no_guest_searches")
 def test_the_gap_of_an_older_node_follows_the_calls_other_gaps(ask):
     failure = set_response("/nodes/pve1/apt/versions", None, 500, "got timeout")
-    first, second, *_ = ask(set_versions(OLDER, OLDER, OLDER), failure).data["not_seen"]
+    first, second, third, *_ = ask(set_versions(OLDER, OLDER, OLDER), failure).data["not_seen"]
     assert first.startswith("updates on pve1: ")
-    assert second == f"past package upgrades: {TOO_OLD}"
+    assert second.startswith("disk usage inside VM 100")  # every call lacks this too
+    assert third == f"past package upgrades: {TOO_OLD}"
 
 
 @pytest.mark.parametrize("call", ["recent", "overview", "all machines"])

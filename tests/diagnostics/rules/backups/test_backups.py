@@ -508,7 +508,6 @@ def test_list_infrastructure_reports_the_state_of_backups(
     ],
     ids=["a volume", "a whole disk", "no size", "the request fails"],
 )
-@pytest.mark.usefixtures("no_guest_searches")
 def test_an_excluded_disk_has_its_size_if_that_is_known(monkeypatch, response, label):
     disk = {"id": "101:scsi1", "included": 0}
     left_out = [{"id": 101, "name": "files", "type": "qemu", "children": [disk]}]
@@ -516,7 +515,10 @@ def test_an_excluded_disk_has_its_size_if_that_is_known(monkeypatch, response, l
     config = set_response("/nodes/pve1/qemu/101/config?current=1", **response)
     answer, _ = run_scenario(backup_scenario("", THIS_MORNING, job, config), monkeypatch)
     assert f"NOTICE: Backups exclude {label} of VM 101 (files)." in answer.data["attention"]
-    assert "configuration" not in " ".join(answer.data["not_seen"])
+    # The checks inside guests need the same configuration, and report its failure.
+    gaps = [gap for gap in answer.data["not_seen"] if "configuration" in gap]
+    failure = 'machine configurations on pve1: Proxmox says: "got timeout"'
+    assert gaps == ([failure] if "status" in response else [])
 
 
 def test_a_disk_added_to_a_job_is_no_longer_reported_as_excluded(monkeypatch: Patch) -> None:
