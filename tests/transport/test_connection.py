@@ -18,7 +18,11 @@ from aiohttp import web
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
-from tests.support.certificates import serve_with_certificate_files
+from tests.support.certificates import (
+    Certificate,
+    serve_with_certificate,
+    serve_with_certificate_files,
+)
 from tests.support.cluster import NO_COROSYNC, NO_QUORUM, Cluster, drop_connection
 from tests.support.golden import assert_golden_text
 from tests.support.mcp_client import Call, Patch
@@ -204,6 +208,20 @@ def test_a_body_that_cannot_be_decoded_is_a_lost_response(call, sample_cluster, 
     answer = call("start_machine", expect=Outcome.ERROR, vm_id=106, node="pve2")
     assert "was lost, so the outcome is unknown" in answer.text
     assert len(sample_cluster.posts) == 1
+
+
+def test_the_public_cas_are_not_trusted_beside_the_configured_ca(
+    connect: Connect, monkeypatch: Patch, tmp_path: Path
+) -> None:
+    public_ca = Certificate("CN=Public CA", is_ca=True)
+    (tmp_path / "public.pem").write_text(public_ca.pem)
+    for module in ("requests.adapters", "src.transport.connection"):
+        monkeypatch.setattr(f"{module}.DEFAULT_CA_BUNDLE_PATH", str(tmp_path / "public.pem"))
+    with serve_with_certificate(Certificate(issuer=public_ca)) as node:
+        error = capture_request_error(connect(node.pve.url))
+        assert "not signed by the CA in PROXMOX_VERIFY_SSL" in error.cause
+        assert node.sent == []
+        assert connect(node.pve.url, verify="true").get_version()
 
 
 def test_a_wrong_secret_is_not_blamed_on_the_node_in_the_path(
