@@ -12,7 +12,7 @@ from requests.exceptions import SSLError
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
-from src.tls import CA_BUNDLE_VARIABLES
+from src.tls import CA_BUNDLE_VARIABLES, load_ca
 from src.transport.errors import error_from_exception
 from tests.support.certificates import PROXMOX_CA_SUBJECT, Certificate, serve_with_certificate
 from tests.support.cluster import SETTINGS, build_environ
@@ -111,6 +111,20 @@ def test_an_expired_ca_beside_a_valid_one_is_not_blamed() -> None:
     assert "is not trusted: it has expired" in advice
 
 
+def test_no_ca_is_blamed_if_the_trusted_certificate_is_the_nodes_own_and_has_expired() -> None:
+    expired = Certificate(valid_from_days=-60)
+    with serve_with_certificate(expired) as node:
+        assert "is not trusted: it has expired" in fetch_tls_error(node.pve.url, expired.pem)
+
+
+def test_a_certificate_that_lacks_a_whole_line_is_reported_as_damaged() -> None:
+    """The rest is valid base64, so only OpenSSL notices the damage."""
+    lines = PROXMOX_CA.pem.splitlines()
+    del lines[2]
+    with pytest.raises(ValueError, match="contains an incomplete or damaged certificate"):
+        load_ca("\n".join(lines))
+
+
 def test_each_certificate_error_says_how_to_fix_it(etc_pve: Path) -> None:
     texts = []
 
@@ -200,3 +214,11 @@ def test_a_ca_bundle_from_the_environment_replaces_the_public_cas(
     monkeypatch.setenv(variable, __file__)
     with pytest.raises(ProxmoxError, match=f"has no certificates.* Correct .*{variable}"):
         fetch_tls_error("https://pve.lan", "true")
+
+
+def test_a_ca_bundle_that_does_not_exist_is_skipped(monkeypatch: Patch, tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_text(PUBLIC_CA.pem)
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(tmp_path / "removed.pem"))
+    monkeypatch.setenv("CURL_CA_BUNDLE", str(tmp_path / "ca.pem"))
+    with serve_with_certificate(NODE_WITH_PUBLIC_CA.certificate) as node:
+        assert not fetch_tls_error(node.pve.url, "true")
