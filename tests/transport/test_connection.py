@@ -18,6 +18,8 @@ from aiohttp import web
 from src.client import ProxmoxClient
 from src.models import ProxmoxError
 from src.settings import Settings
+from src.transport.connection import REQUESTS_PER_NEW_CONNECTION
+from src.transport.failover import select_nodes
 from tests.support.certificates import (
     Certificate,
     serve_with_certificate,
@@ -140,6 +142,12 @@ async def hang(_: web.Request) -> web.Response:
 @pytest.fixture
 def other_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
     """Provide another node of the same cluster."""
+    with serve_with_certificate_files(*_fakepve_pki) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def third_node(_fakepve_pki: tuple[str, str]) -> Iterator[Cluster]:
     with serve_with_certificate_files(*_fakepve_pki) as cluster:
         yield cluster
 
@@ -415,6 +423,26 @@ def test_a_connection_that_was_slow_to_open_is_reused(connect: Connect, monkeypa
     assert len(connections) == 1
 
 
+def test_one_of_several_requests_to_a_busy_pool_opens_a_connection_without_waiting(
+    connect: Connect, monkeypatch: Patch
+) -> None:
+    acquire = Mock(return_value=False)  # no connection is ever free
+    monkeypatch.setattr("src.transport.connection.Semaphore", lambda _: Mock(acquire=acquire))
+    api = connect().api
+    for _ in range(REQUESTS_PER_NEW_CONNECTION):
+        assert api.get("version")
+    waits = [attempt for attempt in acquire.call_args_list if "timeout" in attempt.kwargs]
+    assert len(waits) == REQUESTS_PER_NEW_CONNECTION - 1
+
+
+def test_the_current_time_is_taken_from_proxmoxs_clock(cluster: Cluster, connect: Connect) -> None:
+    date = {"Date": "Sun, 09 Sep 2001 01:46:40 GMT"}
+    cluster.raw["/nodes"] = respond(200, "OK", '{"data": []}', date)
+    api = connect().api
+    api.get("nodes")
+    assert api.now == 1_000_000_000
+
+
 @pytest.mark.parametrize("status", [NO_QUORUM, NO_COROSYNC])
 def test_an_address_with_quorum_is_preferred_to_one_without(
     cluster: Cluster, other_node: Cluster, connect: Connect, status: dict[str, Any]
@@ -645,3 +673,36 @@ def test_a_standalone_host_keeps_its_second_address_and_may_create_a_cluster(
     assert list_names(two_urls) == ["prod-db"]
     set_membership(other_node, "lab", "pve1")
     assert list_names(two_urls) == ["prod-db"]
+
+
+def test_a_fresh_server_uses_a_standalone_host_if_it_is_the_first_url(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    set_membership(cluster, "", "pve1")
+    assert list_names(two_urls) == ["test-vm"]
+    assert other_node.sent == []
+
+
+def test_the_second_address_of_the_standalone_host_in_use_is_chosen_without_asking_the_third(
+    cluster: Cluster, other_node: Cluster, third_node: Cluster, connect: Connect
+) -> None:
+    fakes = (cluster, other_node, third_node)
+    for fake in fakes:
+        set_membership(fake, "", "pve1")
+    client = connect(*(fake.pve.url for fake in fakes))
+    assert client.get_version()
+    cluster.raw["/cluster/status"] = drop_connection
+    assert client.get_version()
+    assert third_node.sent == []
+
+
+def test_the_first_address_that_responds_is_used_if_none_has_quorum(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    for fake in (cluster, other_node):
+        fake.rows |= NO_QUORUM
+    assert list_names(two_urls) == ["test-vm"]
+
+
+def test_a_node_filter_limits_the_prefetching_to_that_node() -> None:
+    assert select_nodes(["pve1", "pve2"], "PVE2.lan") == ["pve2"]
