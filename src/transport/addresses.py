@@ -12,7 +12,7 @@ from typing import Any, cast, override
 
 from urllib3 import HTTPSConnectionPool
 from urllib3.connection import HTTPSConnection
-from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
+from urllib3.exceptions import NewConnectionError
 from urllib3.util.connection import allowed_gai_family
 
 from .workers import WorkerPool
@@ -81,8 +81,6 @@ def create_pool_class(addresses: AddressBook) -> type[HTTPSConnectionPool]:
         def _new_conn(self) -> socket.socket:
             try:
                 return addresses.connect((self._dns_host, self.port), cast(float, self.timeout))
-            except TimeoutError as error:
-                raise ConnectTimeoutError(self, str(error)) from error
             except (OSError, UnicodeError) as error:  # the second is for a malformed name
                 raise NewConnectionError(self, str(error)) from error
 
