@@ -49,7 +49,11 @@ class Route:
             # The standalone host that is in use may create or join a cluster.
             if not self.cluster or (self.cluster.is_standalone and url == self.urls[0]):
                 self.cluster = membership
-            return self.cluster.is_same_cluster(membership)
+            is_member = self.cluster.is_same_cluster(membership)
+            # A node without corosync has reported neither its cluster's name nor the other nodes.
+            if is_member and membership.name and not self.cluster.name:
+                self.cluster = membership
+            return is_member
 
     def prefer(self, url: str) -> None:
         """Have the next call try this URL first."""

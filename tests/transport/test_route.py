@@ -64,3 +64,11 @@ def test_a_node_without_corosync_is_recognised_by_its_name(node: str, is_member:
     route = Route(URLS)
     assert route.accept(FIRST_URL, LAB)
     assert route.accept(SECOND_URL, Membership(None, False, {node})) is is_member
+
+
+def test_a_cluster_that_was_first_seen_without_corosync_is_later_known_by_its_name() -> None:
+    route = Route(URLS)
+    assert route.accept(FIRST_URL, Membership(None, False, {"pve1"}))
+    assert route.accept(FIRST_URL, LAB)
+    assert not route.accept(SECOND_URL, Membership("prod", True, {"pve1", "pve3"}))
+    assert route.accept(SECOND_URL, Membership(None, False, {"pve2"}))
