@@ -1,18 +1,47 @@
-"""Test that the sample answer in the reference is what the server says."""
+"""Test that the examples in the reference are what the server says."""
 
+import json
 import re
 
+import pytest
+
+from tests.support.mcp_client import call_tool
 from tests.support.periods import replay_state
 from tests.support.process import ROOT
+from tests.support.replay import Replay, load_recording
 
 REFERENCE = (ROOT / "src/REFERENCE.md").read_text(encoding="utf-8")
-SHOWN_SECTIONS = ("Problems\n", "Not checked\n")
 
 
-def test_the_sample_is_the_overview_of_a_recorded_host(monkeypatch):
-    (sample,) = re.findall(r"(?s)```text\n(.*?)\n```", REFERENCE)
-    header, *sections = replay_state(monkeypatch, "vm-backups/during-stopped", 0).text.split("\n\n")
-    shown = [section for section in sections if section.startswith(SHOWN_SECTIONS)]
-    assert sample == "\n\n".join([header, *shown])
-    assert len(shown) == len(SHOWN_SECTIONS)
-    assert len(sample.splitlines()) <= 15
+def read_example(tool):
+    """Return the arguments and the answer of a tool's example."""
+    ((arguments, answer),) = re.findall(rf"(?s)```text\n> {tool} (.*?)\n(.*?)\n```", REFERENCE)
+    return json.loads(arguments), answer
+
+
+@pytest.mark.parametrize(
+    ("tool", "titles"),
+    [
+        ("list_infrastructure", ["Problems", "Not checked"]),
+        ("list_machines", ["Machines", "Problems", "History"]),
+    ],
+)
+def test_the_example_of_a_list_is_the_answer_of_a_recorded_host(monkeypatch, tool, titles):
+    arguments, example = read_example(tool)
+    answer = replay_state(monkeypatch, "vm-backups/during-stopped", 0, tool=tool, **arguments)
+    header, *sections = answer.text.split("\n\n")
+    sections_by_title = {section.partition("\n")[0]: section for section in sections}
+    assert example == "\n\n".join([header, *(sections_by_title[title] for title in titles)])
+    assert len(example.splitlines()) <= 16
+
+
+def test_the_example_of_a_power_action_is_a_recorded_start(monkeypatch):
+    arguments, example = read_example("start_machine")
+    (content,) = re.findall(r"(?s)```json\n(.*?)```", REFERENCE)
+    Replay(load_recording("vm-start")).start(monkeypatch)
+    answer = call_tool("start_machine", **arguments)
+    assert (example, json.loads(content)) == (answer.text, answer.data)
+
+
+def test_the_reference_links_to_no_source_file_but_the_models():
+    assert re.findall(r"\]\(([^)]*\.py)\)", REFERENCE) == ["models.py"]
