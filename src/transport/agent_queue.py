@@ -18,8 +18,9 @@ A query takes these steps. The names in parentheses are the callbacks in `AgentQ
 3. The thread of that place: `_send_in_turn` waits for its turn and for the pause after the previous
    query, and hands the query to the scheduler (`schedule`). It keeps the turn until the locks are
    read, and the place until Proxmox responds.
-4. The scheduler's thread: `_check_and_fetch` reads the locks (`request_locks`, in the background so
-   that the wait can end), checks again that the query is wanted, and sends it (`fetch`).
+4. A request thread, which the scheduler starts: `_check_and_fetch` reads the locks
+   (`request_locks`, in the background so that the wait can end), checks again that the query is
+   wanted, and sends it (`fetch`).
 
 Known limits:
 

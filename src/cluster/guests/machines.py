@@ -17,6 +17,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import NODE_STATUS, PERMISSIONS, RESOURCES, ResourceRow
 from ...transport.permissions import can_audit_all_guests
+from ...transport.pvestatd import REPORT_LIFETIME
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int, parse_rows
 from ..history.boots import probe_booting
@@ -112,13 +113,16 @@ def get_cached_list_age(reader: ClusterReader, machine: Machine) -> float:
     return reader.get_cache_age(cached_list, machine.node) or 0
 
 
-def probe_old_qemu_state(reader: ClusterReader, vm: Machine) -> bool:
+def probe_old_qemu_state(history: TaskHistory, vm: Machine) -> bool:
     """Whether a state such as `paused` rests on an overdue report of pvestatd."""
+    reader = history.reader
     live_status = build_live_status_endpoint(vm)
     if reader.has_requested(live_status) and reader.peek(live_status) is not None:
         return False
-    # A plain list must not wait for a node's status.
-    return reader.has_requested(NODE_STATUS, vm.node) and reader.pvestatd.probe_overdue(vm.node)
+    # A plain list waits for the node's status only if a task may have ended the state.
+    tasks = history.list_tasks_active_since(reader.now - REPORT_LIFETIME, ("qmstart", "qmresume"))
+    may_ask = reader.has_requested(NODE_STATUS, vm.node) or any(t.vm_id == vm.vm_id for t in tasks)
+    return may_ask and reader.pvestatd.probe_overdue(vm.node)
 
 
 def _fetch_lists_unless_confirmed(

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from ...cluster.backups.guest_names import fetch_machines_with_names
@@ -10,7 +11,7 @@ from ...cluster.guests.agent import fetch_machines_with_address
 from ...cluster.guests.consistent_state import fetch_machines_and_history
 from ...cluster.guests.machines import GUEST_LIST_ENDPOINTS, fetch_machines
 from ...cluster.nodes.reboot_impact import REBOOT_ENDPOINTS
-from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
+from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
 from ...diagnostics.explanations.load import explain_high_disk_waits
 from ...diagnostics.explanations.rates import describe_rates
 from ...diagnostics.rules.base import Topic, collect_endpoints
@@ -236,6 +237,29 @@ def _fetch_selection(
     on_node = filters.select_on_node(machines)
     address_owners, notes = _fetch_address_matches(reader, filters, on_node)
     shown_ids = address_owners | {machine.vm_id for machine in on_node if filters.match(machine)}
+    fetch = partial(_fetch_tasks, reader, filters, machines, period, wants_details)
+    machines, history = fetch(shown_ids)
+    # Only the tasks show that these VMs are off, or that their reported status is outdated.
+    changed = filters.select_on_node(
+        m for m in machines if m.runs_only_for_backup or m.status == "unknown"
+    )
+    outdated_ids = {m.vm_id for m in changed if m.status == "unknown" and not filters.match(m)}
+    if dropped_ids := (shown_ids & outdated_ids) - address_owners:
+        shown_ids -= dropped_ids
+        machines, history = fetch(shown_ids)  # a shorter list can need more tasks
+    shown_ids |= {machine.vm_id for machine in changed if filters.match(machine)}
+    return Selection(reader, filters, machines, shown_ids, history, period, wants_details), notes
+
+
+def _fetch_tasks(
+    reader: ClusterReader,
+    filters: Filters,
+    machines: list[Machine],
+    period: Span | None,
+    wants_details: bool,
+    shown_ids: set[int],
+) -> tuple[list[Machine], TaskHistory]:
+    """Fetch as many tasks as a list of this length needs, and apply them to the machines."""
     needs_all_tasks = (
         period
         or filters.node
@@ -243,22 +267,15 @@ def _fetch_selection(
         or len(shown_ids) <= MAX_MACHINES_WITH_DEFAULT_DETAILS
         or (wants_details and len(shown_ids) <= MAX_MACHINES_WITH_REQUESTED_DETAILS)
         # Only the migration's task shows whether it is safe to remove such a lock.
-        or any(m.lock == "migrate" and m.status == "stopped" for m in on_node)
+        or any(m.lock == "migrate" and m.status == "stopped" for m in machines)
     )
     # A machine may have been on any node. Its history says if it was on one that is offline.
     nodes = reader.online if needs_all_tasks else []
     horizon = min(reader.now - DAY, period.start if period else reader.now)
     is_full_history = filters.name or len(shown_ids) <= MAX_MACHINES_WITH_FULL_HISTORY
-    machines, history = fetch_machines_and_history(
+    return fetch_machines_and_history(
         reader, machines, shown_ids, nodes, 0 if is_full_history else horizon
     )
-    # Only the tasks show that these VMs are off, or that their reported status is outdated.
-    changed = filters.select_on_node(
-        m for m in machines if m.runs_only_for_backup or m.status == "unknown"
-    )
-    shown_ids -= {m.vm_id for m in changed if m.status == "unknown"} - address_owners
-    shown_ids |= {machine.vm_id for machine in changed if filters.match(machine)}
-    return Selection(reader, filters, machines, shown_ids, history, period, wants_details), notes
 
 
 def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine]:

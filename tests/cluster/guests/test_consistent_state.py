@@ -212,3 +212,18 @@ def test_a_plain_list_does_not_wait_for_the_age_of_a_qemu_state(start_cluster):
     cluster = start_cluster(set_resource("qemu/100", status="paused"))
     assert "VM 100 (web)" in str(new_client().get_all_machines().notes)
     assert not cluster.requests_to(NODE_STATUS)
+
+
+def test_a_list_that_an_unknown_status_shortens_to_ten_has_its_backups(start_cluster):
+    fields = {"type": "qemu", "node": "pve1", "status": "running", "uptime": 9999}
+    others = [set_resource(f"qemu/{vm_id}", vmid=vm_id, **fields) for vm_id in range(500, 504)]
+    start_cluster(FAILED_LIST, add_task("qmshutdown"), *others)
+    result = new_client().get_all_machines(status="running")
+    assert len(result.machines) == 10
+    assert "are unavailable" not in str(result.notes)
+    assert any(machine.last_backup for machine in result.machines)
+
+
+def test_a_plain_list_qualifies_a_qemu_state_that_a_later_task_may_have_ended(start_cluster):
+    start_cluster(set_resource("qemu/100", status="paused"), add_task("qmresume"))
+    assert "is paused (last known status)" in str(new_client().get_all_machines().notes)

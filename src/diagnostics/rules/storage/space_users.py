@@ -39,7 +39,8 @@ def explain_space_users(context: RuleContext, group: list[Storage]) -> list[str]
     machines = _fetch_possible_users(context, group)
     sentences = _explain_largest_disks(context.reader, machines, names)
     if sentences and (nodes := _fetch_unread_nodes(context, group, machines)):
-        sentences.append(f"Guests on {join_truncated(nodes)} are not included.")
+        guests = "Some guests" if any(m.node in nodes for m in machines) else "Guests"
+        sentences.append(f"{guests} on {join_truncated(nodes)} are not included.")
     return [*sentences, *explain_missing_discard(context.reader, machines, group)]
 
 

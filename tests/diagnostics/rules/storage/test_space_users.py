@@ -7,6 +7,7 @@ import pytest
 from tests.support.faults import PVE3_OFFLINE, delay_response
 from tests.support.overrides import set_resource, set_response, set_row, set_storage
 from tests.support.replay import record_requests
+from tests.support.scenarios import healthy_recording
 from tests.support.shared_pools import allocate, replay_pools, share_space
 from tests.support.storage_series import GIB, STEPS, replay_host, set_history
 from tests.support.tasks import DAY
@@ -154,3 +155,18 @@ def test_a_shared_storage_says_that_an_offline_nodes_guests_are_missing(ask, is_
     (line,) = list_lines(ask(*shared, *[PVE3_OFFLINE] * is_offline), "local")
     assert "Largest disks" in line
     assert ("Guests on pve3 are not included." in line) is is_offline
+
+
+def test_a_node_whose_containers_are_named_is_not_called_left_out(ask):
+    fields = {"total": 100 * GIB, "used": 92 * GIB, "avail": 8 * GIB}
+    vms = [
+        set_resource(row["id"], status="unknown")
+        for row in healthy_recording()["before"]["/cluster/resources"]["data"]
+        if row["type"] == "qemu" and row["node"] == "pve1"
+    ]
+    no_report = set_row("/nodes", "node", "pve1", status="unknown")
+    no_list = set_response("/nodes/pve1/qemu", *FAILURE)
+    answer = ask(set_storage("local", "pve1", **fields), no_report, no_list, *vms)
+    (line,) = (line for line in list_lines(answer, "local") if "Largest disks" in line)
+    assert "CT 200" in line
+    assert "Some guests on pve1 are not included." in line
