@@ -72,3 +72,21 @@ def test_a_cluster_that_was_first_seen_without_corosync_is_later_known_by_its_na
     assert route.accept(FIRST_URL, LAB)
     assert not route.accept(SECOND_URL, Membership("prod", True, {"pve1", "pve3"}))
     assert route.accept(SECOND_URL, Membership(None, False, {"pve2"}))
+
+
+@pytest.mark.parametrize(
+    "first", [Membership(None, False, {"pve1"}), LAB], ids=["without corosync", "with a name"]
+)
+def test_a_refused_cluster_is_not_learnt(first: Membership) -> None:
+    route = Route(URLS)
+    assert route.accept(FIRST_URL, first)
+    assert not route.accept(SECOND_URL, Membership("prod", True, {"pve8", "pve9"}))
+    assert route.accept(FIRST_URL, LAB)
+
+
+@pytest.mark.parametrize("name", ["lab", None], ids=["with a name", "without Sys.Audit"])
+def test_a_node_that_lists_fewer_members_does_not_shrink_the_cluster(name: str | None) -> None:
+    route = Route(URLS)
+    assert route.accept(FIRST_URL, Membership(name, True, {"pve1", "pve2"}))
+    assert route.accept(FIRST_URL, Membership(name, False, {"pve1"}))
+    assert route.accept(SECOND_URL, Membership(None, False, {"pve2"}))

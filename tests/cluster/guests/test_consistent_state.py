@@ -7,6 +7,7 @@ from tests.support.events import START, add_task_at
 from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.scenarios import NOW, healthy_recording, put_under_ha
+from tests.support.tasks import DAY
 
 VMS, NODE_STATUS = "/nodes/pve1/qemu", "/nodes/pve1/status"
 LIVE_STATUS = "/nodes/pve1/qemu/100/status/current"
@@ -227,3 +228,14 @@ def test_a_list_that_an_unknown_status_shortens_to_ten_has_its_backups(start_clu
 def test_a_plain_list_qualifies_a_qemu_state_that_a_later_task_may_have_ended(start_cluster):
     start_cluster(set_resource("qemu/100", status="paused"), add_task("qmresume"))
     assert "is paused (last known status)" in str(new_client().get_all_machines().notes)
+
+
+def test_a_guests_row_can_be_one_round_older_than_its_nodes(start_cluster):
+    start_cluster(FAILED_LIST, REPORTED_STOPPED, add_task("qmstart", 107), report_age=100)
+    assert look_up().status == "unknown"
+
+
+def test_a_task_from_an_earlier_boot_does_not_date_the_report(start_cluster):
+    start = add_task("qmstart", 240, uptime=400 * DAY)
+    start_cluster(FAILED_LIST, REPORTED_STOPPED, start, report_age=0)
+    assert look_up().status == "stopped"

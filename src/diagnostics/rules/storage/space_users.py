@@ -12,7 +12,7 @@ from ....cluster.guests.config import (
     fetch_machines_with_configs,
     fetch_optional_configs,
 )
-from ....cluster.guests.config_search import MAX_CONFIG_LOOKUPS
+from ....cluster.guests.config_search import MAX_CONFIG_LOOKUPS, GuestConfigs
 from ....cluster.guests.machines import is_node_silent
 from ....cluster.guests.volumes import VolumeKind
 from ....cluster.storage.shared_space import fetch_zfs_pool_name
@@ -21,6 +21,7 @@ from ....models import Machine, Storage
 from ....text.formatting import format_bytes, join_truncated
 from ....text.names import format_storage_names
 from ....transport.reader import ClusterReader
+from ....transport.storage_config import STORAGE_CONFIGS, is_configured_for
 from ..base import Finding, RuleContext
 from .discard import explain_missing_discard
 from .shortages import OBSERVATION_RATIO
@@ -37,10 +38,10 @@ def explain_space_users(context: RuleContext, group: list[Storage]) -> list[str]
     if group[0].shared and not context.is_cluster_wide:  # other nodes may have larger disks
         return ["list_storage names its largest disks."]
     machines = _fetch_possible_users(context, group)
-    sentences = _explain_largest_disks(context.reader, machines, names)
-    if sentences and (nodes := _fetch_unread_nodes(context, group, machines)):
-        guests = "Some guests" if any(m.node in nodes for m in machines) else "Guests"
-        sentences.append(f"{guests} on {join_truncated(nodes)} are not included.")
+    configs = fetch_machines_with_configs(context.reader, machines)
+    sentences = _describe_largest_disks(configs, names)
+    if sentences:
+        sentences += _explain_unread_guests(context, group[0], configs)
     return [*sentences, *explain_missing_discard(context.reader, machines, group)]
 
 
@@ -96,24 +97,26 @@ def _fetch_possible_users(context: RuleContext, group: list[Storage]) -> list[Ma
     ]
 
 
-def _fetch_unread_nodes(
-    context: RuleContext, group: list[Storage], read: list[Machine]
-) -> list[str]:
-    """Name the nodes with guests that were left out. A storage does not list an offline node."""
-    nodes = {*group[0].nodes, *(context.reader.offline if group[0].shared else ())}
-    read_ids = {machine.vm_id for machine in read}
-    unread = {m.node for m in context.fetch_all_machines() if m.vm_id not in read_ids}
-    return sorted(nodes & unread)
+def _explain_unread_guests(context: RuleContext, storage: Storage, read: GuestConfigs) -> list[str]:
+    """Name the nodes whose guests could use a storage, but were not all read."""
+    read_ids = {machine.vm_id for machine, _ in read}
+    nodes = {m.node for m in context.fetch_all_machines() if m.vm_id not in read_ids}
+    if not storage.shared:
+        nodes &= set(storage.nodes)
+    elif nodes:  # `storage.nodes` lacks a node that is offline or does not respond
+        for config in context.reader.fetch_list(STORAGE_CONFIGS):
+            if config["storage"] == storage.storage:
+                nodes = {node for node in nodes if is_configured_for(config, node)}
+    guests = "Some guests" if any(machine.node in nodes for machine, _ in read) else "Guests"
+    return [f"{guests} on {join_truncated(sorted(nodes))} are not included."] if nodes else []
 
 
-def _explain_largest_disks(
-    reader: ClusterReader, machines: list[Machine], storages: set[str]
-) -> list[str]:
+def _describe_largest_disks(configs: GuestConfigs, storages: set[str]) -> list[str]:
     """Name the largest guest disks and the unused guest disks on the given storages."""
     size_by_machine: dict[str, int] = defaultdict(int)
     unused = []
     with_snapshots = []
-    for machine, config in fetch_machines_with_configs(reader, machines):
+    for machine, config in configs:
         for volume in config.volumes:
             if volume.storage not in storages:
                 continue

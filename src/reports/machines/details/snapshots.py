@@ -54,9 +54,10 @@ def fetch_snapshot_details(selection: Selection) -> Details:
 
 
 def _is_stuck(snapshot: SnapshotRow, now: float) -> bool:
-    """A new snapshot can have begun after the call has read the machine's lock.
+    """Whether a snapshot is incomplete and at least a minute old.
 
-    A removal that begins then is still reported, because Proxmox does not record its time.
+    A newer one can have begun after the call read the machine's lock. A removal that begins then is
+    still reported, because Proxmox does not record its time.
     """
     is_new = abs(now - (parse_int(snapshot.get("snaptime")) or 0)) < MINUTE
     return bool(snapshot.get("snapstate")) and not is_new
@@ -67,9 +68,9 @@ def _describe_failed_removal(machine: Machine) -> str:
     command = KINDS[machine.type].command
     return (
         "A failed removal can lock the machine, which blocks its starts and backups until "
-        f"{command} unlock {machine.vm_id} is run on its node. After that unlock, the machine's "
-        f"owner can run {command} delsnapshot {machine.vm_id} NAME --force, but only if the failed "
-        "removal's task log says that the storage lacks the snapshot."
+        f"{command} unlock {machine.vm_id} is run on {machine.node}. After that unlock, the "
+        f"machine's owner can run {command} delsnapshot {machine.vm_id} NAME --force, but only if "
+        "the failed removal's task log says that the storage lacks the snapshot."
     )
 
 

@@ -5,8 +5,16 @@ import re
 import pytest
 
 from tests.support.faults import PVE3_OFFLINE, delay_response
-from tests.support.overrides import set_resource, set_response, set_row, set_storage
+from tests.support.overrides import (
+    NODES,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+    set_storage,
+)
 from tests.support.replay import record_requests
+from tests.support.running_vms import run_only_vms, silence_agents
 from tests.support.scenarios import healthy_recording
 from tests.support.shared_pools import allocate, replay_pools, share_space
 from tests.support.storage_series import GIB, STEPS, replay_host, set_history
@@ -148,13 +156,27 @@ def test_no_remaining_configuration_is_requested_from_a_node_that_has_timed_out(
     assert not any(url.endswith(TEMPLATE_CONFIG) for url in urls)
 
 
-@pytest.mark.parametrize("is_offline", [False, True])
-def test_a_shared_storage_says_that_an_offline_nodes_guests_are_missing(ask, is_offline):
-    fields = {"shared": 1, "type": "nfs", "total": 100 * GIB, "used": 92 * GIB, "avail": 8 * GIB}
-    shared = [set_storage("local", node, **fields) for node in ("pve1", "pve2", "pve3")]
-    (line,) = list_lines(ask(*shared, *[PVE3_OFFLINE] * is_offline), "local")
-    assert "Largest disks" in line
-    assert ("Guests on pve3 are not included." in line) is is_offline
+SHARED = {"shared": 1, "type": "nfs"}
+FAILED_CONFIG = set_response("/nodes/pve2/qemu/300/config?current=1", *FAILURE)
+RESTRICTED = set_row("/storage", "storage", "local", type="nfs", nodes="pve1,pve2")
+
+
+@pytest.mark.parametrize(
+    ("fields", "state", "gap"),
+    [
+        pytest.param(SHARED, [], "", id="all read"),
+        pytest.param(SHARED, [PVE3_OFFLINE], "Guests on pve3", id="offline"),
+        pytest.param(SHARED, [FAILED_CONFIG], "Some guests on pve2", id="a failed request"),
+        pytest.param(SHARED, [PVE3_OFFLINE, RESTRICTED], "", id="not for the offline node"),
+        pytest.param({}, [PVE3_OFFLINE], "", id="local"),
+    ],
+)
+def test_the_largest_disks_say_which_possible_users_are_missing(ask, fields, state, gap):
+    usage = {"total": 100 * GIB, "used": 92 * GIB, "avail": 8 * GIB}
+    nodes = NODES if fields else NODES[:1]
+    answer = ask(*(set_storage("local", node, **fields, **usage) for node in nodes), *state)
+    (line,) = (line for line in list_lines(answer, "local") if "Largest disks" in line)
+    assert re.findall(r"\. ([\w ]+) are not included\.", line) == ([gap] if gap else [])
 
 
 def test_a_node_whose_containers_are_named_is_not_called_left_out(ask):
@@ -170,3 +192,41 @@ def test_a_node_whose_containers_are_named_is_not_called_left_out(ask):
     (line,) = (line for line in list_lines(answer, "local") if "Largest disks" in line)
     assert "CT 200" in line
     assert "Some guests on pve1 are not included." in line
+
+
+def test_another_nodes_failed_configuration_leaves_the_line_as_it_is(ask):
+    usage = set_storage("local", "pve1", total=100 * GIB, used=87 * GIB, avail=13 * GIB)
+    assert "Largest disks" in ask(usage).text
+    assert "Largest disks" not in ask(usage, FAILED_CONFIG).text
+
+
+def test_no_remaining_configuration_is_requested_at_the_calls_deadline(ask, monkeypatch):
+    usage = set_storage("local", "pve1", total=100 * GIB, used=87 * GIB, avail=13 * GIB)
+    slow_status = delay_response("/nodes/pve1/qemu/102/status/current", 3.5)
+    template = set_machine("qemu/103", status="stopped", template=1)
+    urls = record_requests(monkeypatch)
+    answer = ask(run_only_vms(4), template, usage, silence_agents(100, 101), slow_status)
+    assert "is 87% full" in answer.text
+    assert not any(url.endswith("/103/config") for url in urls)
+
+
+def test_no_restart_is_advised_if_another_storage_of_the_pool_has_run_out(monkeypatch):
+    free = 16 << 20
+    line = replay_rpool(
+        monkeypatch,
+        set_storage("local", total=100 * GIB, used=100 * GIB - free, avail=free),
+        set_storage("local-zfs", total=8 * free, used=7 * free, avail=free),
+    )
+    assert "Largest disks" in line
+    assert "Discard" not in line
+
+
+def empty_configs(recorded):
+    for row in recorded["before"]["/cluster/resources"]["data"]:
+        if "vmid" in row:
+            for query in ("", "?current=1"):
+                set_response(f"/nodes/pve/{row['id']}/config{query}", {})(recorded)
+
+
+def test_a_storage_without_guests_gets_no_heading_for_them(monkeypatch):
+    assert replay_rpool(monkeypatch, empty_configs).endswith("to see what uses the space.")

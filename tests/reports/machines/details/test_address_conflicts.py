@@ -535,3 +535,8 @@ def test_a_long_list_compares_only_its_own_machines(ask, list_requests, is_origi
     assert [ERP_HOLDER in notice for notice in conflicts] == [True] * is_original_listed
     paths = list_requests(*state, tag="lab", details=True)
     assert sum(path.endswith("/config") for path in paths) == len(names)
+
+
+def test_a_long_list_does_not_take_a_template_for_a_start_at_boot(ask):
+    template = set_machine("qemu/401", template=1)
+    assert not list_conflicts(ask(*ERP, *ERP_COPY, template, tool="list_machines", details=True))

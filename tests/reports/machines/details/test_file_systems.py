@@ -133,15 +133,18 @@ def test_a_system_disk_does_not_share_the_warning_that_allows_for_intent(look_up
     assert ("VM 112" in other, MAY_BE_INTENDED in other) == (True, True)
 
 
-@pytest.mark.parametrize(("path", "kind"), [("/var/lib/docker", "ext2"), ("/", "ext4")])
-def test_another_image_on_a_loop_device_can_be_full(look_up, path, kind):
-    (problem,), _ = look_up(set_vm([build_file_system(path, 97, kind, "loop2", total=30)]))
+@pytest.mark.parametrize(
+    ("path", "kind", "device"),
+    [("/var/lib/docker", "ext2", "loop2"), ("/", "ext4", "loop2"), ("/", "ext2", "sda1")],
+)
+def test_a_file_system_that_only_resembles_a_root_image_can_be_full(look_up, path, kind, device):
+    (problem,), _ = look_up(set_vm([build_file_system(path, 97, kind, device, total=30)]))
     assert "is 97% full" in problem
 
 
 HARMLESS_REPLIES = {
     "Kairos": [
-        build_file_system("/", 96, "ext2", "loop0", total=3),
+        *(build_file_system(path, 96, "ext2", "loop0", total=3) for path in ("/", "/mnt/bind")),
         build_file_system("/usr/local", 20, name="sda5", total=20),
     ],
     "NetBSD": [

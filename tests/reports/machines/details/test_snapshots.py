@@ -26,7 +26,7 @@ def test_a_lookup_says_what_to_do_after_a_failed_removal(ask, machine, command, 
     (notice,) = list_notices(ask(*state, tool="list_machines", name=vm_id))
     assert notice.endswith(
         f"{NOTICE} A failed removal can lock the machine, which blocks its starts and backups "
-        f"until {command} unlock {vm_id} is run on its node. After that unlock, the machine's "
+        f"until {command} unlock {vm_id} is run on pve1. After that unlock, the machine's "
         f"owner can run {command} delsnapshot {vm_id} NAME --force, but only if the failed "
         "removal's task log says that the storage lacks the snapshot."
     )
