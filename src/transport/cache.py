@@ -26,7 +26,7 @@ class Ttl:
     LISTED_STORAGE_STATUS = 1  # list_storage wants fresher values
     CEPH_STATUS = 10
     MULTIPATH_STATUS = 10
-    GUEST_LISTS = 30  # in list_infrastructure; list_machines requests them each time
+    LATE_GUEST_LISTS = 30  # in list_infrastructure
     ZFS_POOLS = 30
     ZFS_POOL_DETAILS = MINUTE
     STOP_TIME = MINUTE  # when a machine stopped, according to its RRD data
@@ -121,6 +121,8 @@ class _Entry:
             if isinstance(error, WithheldError) or is_dropped(error):
                 return 0
             return self.endpoint.cache_ttl if wakes_disks and is_timeout(error) else 0
+        if self.endpoint.is_cached_only_if_late and self.duration <= self.endpoint.timeout:
+            return 0
         if not self.endpoint.shows_problem(response.result()):
             return self.endpoint.cache_ttl
         # A problem is checked again by the next call, unless the request was slow.

@@ -37,6 +37,7 @@ class Endpoint[T]:
         timeout: Seconds to wait for the response.
         cache_ttl: Seconds for which later tool calls may reuse the parsed response. Of a query to
             a guest agent, they reuse only the error that the agent is silent.
+        is_cached_only_if_late: Reuse only a response that is pending, or took over `timeout`.
         max_age: The maximum age of a cached response, if cache_ttl is too long for this caller.
         cost: Slow requests are sent after the cheap ones.
         throttle_per_node: Send only a few such requests to a node at a time.
@@ -56,6 +57,7 @@ class Endpoint[T]:
     gap_label: str | None = DEFAULT_GAP_LABEL
     timeout: float = LIST_TIMEOUT
     cache_ttl: float = 0.0
+    is_cached_only_if_late: bool = False
     max_age: float | None = None
     cost: Cost = Cost.CHEAP
     throttle_per_node: bool = False

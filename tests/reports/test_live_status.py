@@ -10,9 +10,11 @@ from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_resource, set_response, set_row
 from tests.support.periods import build_recorded_call, replay_state
+from tests.support.tasks import forget_backups
 
 OUTDATED = "zfs/pool-not-imported"
 VMS, CONTAINERS = "/nodes/pve/qemu", "/nodes/pve/lxc"
+FAILED_LIST = set_response(CONTAINERS, None, 500, "failed")
 FALSE_STATEMENTS = ("VM 100 (web) on pve stopped", "restarted without", "is running with disks")
 ON_INACTIVE_STORAGE = 'CRITICAL: {} is running with disks on inactive storage "tank".'
 
@@ -21,6 +23,10 @@ def start_cluster(monkeypatch, state, *overrides):
     cluster = ChangingCluster(build_recorded_call(state, 0, *overrides).recorded)
     cluster.start(monkeypatch)
     return cluster
+
+
+def set_listed_vm(name, **changes):
+    return set_row(VMS, "vmid", int(name.removeprefix("qemu/")), **changes)
 
 
 def list_false_statements(overview):
@@ -41,24 +47,9 @@ def test_a_repeated_overview_believes_the_nodes_too(monkeypatch):
     assert list_false_statements(client.get_overview()) == []
 
 
-@pytest.mark.parametrize(
-    ("outdated", "requests"),
-    [
-        ({}, 1),
-        ({"status": "paused"}, 1),
-        ({"uptime": 985}, 1),
-        ({"uptime": 820}, 2),
-        ({"uptime": 5000}, 2),
-        ({"status": "stopped"}, 2),
-        ({"status": "unknown"}, 2),
-    ],
-    ids=str,
-)
-def test_a_node_is_asked_again_only_if_its_cached_list_contradicts_the_cluster(
-    monkeypatch, outdated, requests
-):
-    overrides = set_machine("qemu/100", uptime=1000), set_resource("qemu/100", **outdated)
-    cluster = start_cluster(monkeypatch, "zfs/full-by-snapshots", *overrides)
+@pytest.mark.parametrize(("seconds", "requests"), [(0, 2), (2.5, 2), (4, 1), (60, 1)])
+def test_an_overview_reuses_only_a_list_that_was_late(monkeypatch, seconds, requests):
+    cluster = start_cluster(monkeypatch, "zfs/full-by-snapshots", delay_response(VMS, seconds))
     client = new_client()
     client.get_overview()
     client.get_overview()
@@ -77,7 +68,7 @@ def test_a_list_that_came_too_late_for_one_overview_serves_the_next(monkeypatch)
     assert cluster.clock.now - started < 4
 
 
-def test_a_cached_list_does_not_hide_a_later_start_if_the_node_does_not_respond(monkeypatch):
+def test_an_earlier_list_does_not_hide_a_later_start_if_the_node_does_not_respond(monkeypatch):
     cluster = start_cluster(monkeypatch, OUTDATED)
     client = new_client()
     client.get_overview()
@@ -86,13 +77,14 @@ def test_a_cached_list_does_not_hide_a_later_start_if_the_node_does_not_respond(
     assert client.get_overview().attention[0] == ON_INACTIVE_STORAGE.format("VM 101 (db)")
 
 
-def test_a_cached_list_does_not_hide_a_later_stop(monkeypatch):
+@pytest.mark.parametrize("set_status", [set_machine, set_listed_vm], ids=["reported", "listed"])
+def test_an_earlier_list_does_not_hide_a_later_stop(monkeypatch, set_status):
     inactive = set_row("/nodes/pve/storage", "storage", "tank", active=0)
     cluster = ChangingCluster(build_recorded_call("zfs/full-by-snapshots", -1, inactive).recorded)
     cluster.start(monkeypatch)
     client = new_client()
     assert "VM 101 (db), CT 201 (files) are running" in client.get_overview().attention[0]
-    stop = set_machine("qemu/101", status="stopped", uptime=0)
+    stop = set_status("qemu/101", status="stopped", uptime=0)
     cluster.change_to(build_recorded_call("zfs/full-by-snapshots", -1, inactive, stop).recorded)
     assert client.get_overview().attention[0] == ON_INACTIVE_STORAGE.format("CT 201 (files)")
 
@@ -114,15 +106,17 @@ def test_a_machine_that_only_its_node_knows_to_run_is_at_risk(monkeypatch, posit
     assert ON_INACTIVE_STORAGE.format("VM 101 (db)") in answer.text
 
 
-def test_list_storage_keeps_the_last_known_status_if_the_node_does_not_confirm_it(monkeypatch):
-    answer = replay_state(monkeypatch, OUTDATED, 1, set_response(CONTAINERS, None, 500, "failed"))
+def test_list_storage_keeps_a_last_known_status_that_no_task_contradicts(monkeypatch):
+    answer = replay_state(monkeypatch, OUTDATED, 1, FAILED_LIST, forget_backups)
     problem = "CRITICAL: CT 201 (files) is running (last known status) with disks on inactive"
     assert f'{problem} storage "tank".' in answer.text
     assert "- live machine status: " in answer.text
 
 
-def test_the_overview_does_not_believe_that_a_machine_runs_after_its_stop_task(monkeypatch):
-    answer = replay_state(monkeypatch, OUTDATED, 0, set_response(CONTAINERS, None, 500, "failed"))
+@pytest.mark.parametrize("position", [0, 1], ids=["overview", "list_storage"])
+def test_a_machine_does_not_count_as_running_after_its_stop_task(monkeypatch, position):
+    failed_status = set_response(f"{CONTAINERS}/201/status/current", None, 500, "failed")
+    answer = replay_state(monkeypatch, OUTDATED, position, FAILED_LIST, failed_status)
     assert "CRITICAL" not in answer.text
     assert "- live machine status" in answer.text
 

@@ -104,7 +104,6 @@ def test_slowly_changing_data_is_cached_between_calls(cluster: Cluster, call: Ca
         "/access/users?full=1",
     )
     cached_paths += ("/tasks?source=all&limit=2000", "/ceph/status", "/san/status")
-    cached_paths += ("/qemu", "/lxc")  # for wait times, as long as no machine is waiting
     assert {path for path in first if path.endswith(cached_paths)} == first - again
     assert len(first - again) == len(cached_paths)
 

@@ -1,23 +1,32 @@
 """Machines and tasks that agree with each other, although they were read at different moments.
 
-An action between two responses can look like a crash or a stale lock: the status is from before
-its task, or the task list from before its status. Such evidence is read again before it is used.
+A status is *outdated* if the guest's last successful start, stop, pause or resume on its node
+leaves another one, and pvestatd's report is not newer than that task. A current guest list shows
+whether a process exists, but not QEMU's state. It therefore settles only that a guest is stopped,
+or is running after a stop. An outdated status is read again, and is unknown without a response.
 
-Without a node's guest list, a status is as old as pvestatd's last report. It is unknown if a task
-has changed it since. A report whose age cannot be read counts as five minutes old.
+A state is *unexplained* if it looks like a crash or a stale lock. An action between two responses
+can cause that, so the tasks are read again, and so is the status just after a task.
+
+Only guests whose list the call has requested can be outdated. A report whose age cannot be read
+counts as five minutes old, so without Sys.Audit, a VM that froze just after its start is unknown if
+its status hangs.
 """
 
 from collections.abc import Collection
 from dataclasses import replace
 
-from ...models import Machine
+from ...models import Machine, ProxmoxError
+from ...text.formatting import group_by
 from ...text.times import MINUTE
-from ...transport.endpoint import DETAIL_TIMEOUT
+from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
+from ...transport.errors import is_unanswered
 from ...transport.pvestatd import REPORT_INTERVAL, REPORT_LIFETIME
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_int
-from ..history.running_tasks import MAX_STATUS_AGE
+from ..history.running_tasks import MAX_STATUS_AGE, probe_runs_only_for_backup
 from ..history.runs import Ending, fetch_runs
+from ..parsing import GuestStatus
 from ..tasks.task import Task
 from ..tasks.task_lists import (
     CLUSTER_TASKS,
@@ -27,12 +36,14 @@ from ..tasks.task_lists import (
     fetch_history,
 )
 from .machines import (
+    STATUS_GAP_LABEL,
     build_live_status_endpoint,
     fetch_machines_with_tasks,
-    get_cached_list_age,
-    has_missed_guest_list,
+    find_guest_list,
     parse_live_status,
 )
+
+type Statuses = dict[int, GuestStatus | ProxmoxError]  # by vm_id
 
 STATUS_AFTER_TASK = {
     **dict.fromkeys(TYPES_LEAVING_MACHINE_RUNNING, "running"),
@@ -47,32 +58,67 @@ def fetch_machines_and_history(
     examined_ids: Collection[int],
     nodes: Collection[str],
     horizon: float,
+    excluded_ids: Collection[int] = (),
 ) -> tuple[list[Machine], TaskHistory]:
-    """Fetch the tasks of the `nodes`, and return the machines with their running tasks.
+    """Fetch the tasks of the `nodes`, and return the corrected machines with their running tasks.
 
-    If no task explains the state of an examined machine, the tasks are read once more. If that
-    does not explain it either and the state may be outdated, so is the machine's status.
+    Only the examined machines are checked for an unexplained state. An excluded machine costs no
+    request, so it is unknown if its status is outdated.
     """
     history = fetch_history(reader, nodes, horizon)
     result = fetch_machines_with_tasks(reader, machines, history)
-    later_reader = ClusterReader(reader.api, DETAIL_TIMEOUT)
-    doubtful_ids = set()
-    for machine in result:
-        if machine.vm_id in examined_ids and _probe_unexplained(history, machine):
-            later_reader.prefetch(CLUSTER_TASKS)
-            doubtful_ids.add(machine.vm_id)
-    examined = (machine for machine in result if machine.vm_id in examined_ids)
-    if doubtful_ids or any(_probe_stopped_without_runs(history, m) for m in examined):
-        later_tasks = later_reader.fetch_list(CLUSTER_TASKS)
+    if any(_probe_doubtful(history, m) for m in result if m.vm_id in examined_ids):
+        later_tasks = reader.derive(_fetch_later_tasks)
         if later_tasks != reader.fetch_list(CLUSTER_TASKS):
             history = fetch_history(reader, nodes, horizon, later_tasks)
             result = fetch_machines_with_tasks(reader, machines, history)
-            doubtful_ids.update(examined_ids)  # every status is older than the new tasks
-    result = [
-        _fetch_later_status(later_reader, history, m) if m.vm_id in doubtful_ids else m
-        for m in result
-    ]
-    return [_forget_status(m) if _probe_outdated(history, m) else m for m in result], history
+    return _correct_statuses(history, result, examined_ids, excluded_ids), history
+
+
+def _probe_doubtful(history: TaskHistory, machine: Machine) -> bool:
+    return (
+        _probe_unexplained(history, machine)
+        or _probe_stopped_without_runs(history, machine)
+        or _probe_outdated(history, machine)
+    )
+
+
+def _fetch_later_tasks(reader: ClusterReader) -> list[Task]:
+    return ClusterReader(reader.api, DETAIL_TIMEOUT).fetch_list(CLUSTER_TASKS)
+
+
+def _correct_statuses(
+    history: TaskHistory,
+    machines: list[Machine],
+    examined_ids: Collection[int],
+    excluded_ids: Collection[int],
+) -> list[Machine]:
+    """Read each status again that is outdated, or unexplained just after a task."""
+    outdated_ids = {machine.vm_id for machine in machines if _probe_outdated(history, machine)}
+    wanted_ids = outdated_ids.difference(excluded_ids)
+    asked = {}
+    for machine in machines:
+        node = _find_node_of_recent_task(history, machine) if machine.vm_id in examined_ids else ""
+        if node and _probe_unexplained(history, machine):
+            # A migration ends with a start on its target.
+            asked[machine.vm_id] = replace(machine, node=node)
+        elif machine.vm_id in wanted_ids and _probe_worth_asking(history, machine):
+            asked[machine.vm_id] = machine
+    responses = _fetch_statuses(history.reader, list(asked.values()))
+    result = []
+    for machine in machines:
+        response = responses.get(machine.vm_id)
+        if isinstance(response, dict):
+            result.append(_apply_status(history, asked[machine.vm_id], response))
+        elif machine.vm_id in outdated_ids:
+            result.append(_forget_status(machine))
+            if response:
+                history.reader.gaps.add(STATUS_GAP_LABEL, response, machine.node)
+        elif response:  # a stopped machine may have migrated, and is then no longer locked
+            result.append(replace(machine, lock_without_task=False))
+        else:
+            result.append(machine)
+    return result
 
 
 def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
@@ -95,53 +141,47 @@ def _probe_stopped_without_runs(history: TaskHistory, machine: Machine) -> bool:
     return not fetch_runs(history, machine)
 
 
-def _fetch_later_status(reader: ClusterReader, history: TaskHistory, machine: Machine) -> Machine:
-    """Read an unexplained status again if a task of the machine or a backup job has just ended."""
+def _find_node_of_recent_task(history: TaskHistory, machine: Machine) -> str:
+    """Return the node on which a task of the machine or a backup job has just ended, or ""."""
     tasks = history.list_jobs(machine.node) + history.list_tasks(machine.vm_id)
     recently = history.reader.now - MAX_STATUS_AGE
-    nodes = [task.node for task in tasks if task.end_time > recently]
-    if not (nodes and _probe_unexplained(history, machine)):
-        return machine
-    moved = replace(machine, node=nodes[-1])  # a migration ends with a start on its target
-    row = reader.fetch_dict(build_live_status_endpoint(moved))
-    if not row:  # a stopped machine may have migrated, and is then no longer locked
-        if _probe_outdated(history, machine, get_cached_list_age(history.reader, machine)):
-            return _forget_status(machine)
-        return replace(machine, lock_without_task=False)
-    live = parse_live_status(row, moved)
-    # A task can have left another lock, as a hibernation does.
-    is_stale = machine.lock_without_task and live.lock == machine.lock
-    return replace(
-        moved,
-        status=live.status,
-        uptime=live.uptime,
-        lock=live.lock,
-        lock_without_task=is_stale,
-        live=True,
-    )
+    return next((task.node for task in reversed(tasks) if task.end_time > recently), "")
 
 
-def _probe_outdated(history: TaskHistory, machine: Machine, list_age: float = 0) -> bool:
-    """Whether a machine's status is from a report of pvestatd that a later task contradicts.
-
-    `list_age` is that of a cached guest list, which confirms nothing if it is older than the task.
-    """
+def _probe_outdated(history: TaskHistory, machine: Machine) -> bool:
     reader = history.reader
-    if not (list_age or has_missed_guest_list(reader, machine)) or machine.status == "unknown":
+    task = _find_last_change(history, machine)
+    if not task or machine.status in ("unknown", STATUS_AFTER_TASK[task.type]):
         return False
-    changes = [
+    if not (guest_list := find_guest_list(reader, machine)):
+        return False
+    if machine.live and reader.get_cache_age(guest_list, machine.node) is None:
+        runs_after_stop = machine.status == "running" and STATUS_AFTER_TASK[task.type] == "stopped"
+        if machine.status == "stopped" or runs_after_stop:
+            return False
+    return not _probe_report_newer(reader, task)
+
+
+def _find_last_change(history: TaskHistory, machine: Machine) -> Task | None:
+    """Return a machine's last successful start, stop, pause or resume on its node."""
+    changes = (
         task
-        for task in history.list_tasks(machine.vm_id)
+        for task in reversed(history.list_tasks(machine.vm_id))
         if task.type in STATUS_AFTER_TASK and task.succeeded and not task.found_machine_running
         if task.node == machine.node and task.guest_type  # not a request to HA
-    ]
-    if not changes or STATUS_AFTER_TASK[changes[-1].type] == machine.status:
+    )
+    return next(changes, None)
+
+
+def _probe_report_newer(reader: ClusterReader, task: Task) -> bool:
+    """Whether pvestatd has reported the guests of a task's node since the task ended."""
+    if task.node not in reader.reporting:
         return False
-    task_age = reader.now - changes[-1].end_time
-    if task_age > (list_age or REPORT_LIFETIME + REPORT_INTERVAL):
-        return False  # without a request to a node that may hang
+    task_age = reader.now - task.end_time
+    if task_age > REPORT_LIFETIME + REPORT_INTERVAL:
+        return True  # without a request to a node that may hang
     # pvestatd reports the node before its guests, so their rows can be one round older.
-    return task_age <= _fetch_report_age(reader, changes[-1]) + REPORT_INTERVAL
+    return task_age > _fetch_report_age(reader, task) + REPORT_INTERVAL
 
 
 def _fetch_report_age(reader: ClusterReader, task: Task) -> float:
@@ -153,16 +193,67 @@ def _fetch_report_age(reader: ClusterReader, task: Task) -> float:
     return reader.pvestatd.fetch_max_report_age(task.node)
 
 
+def _probe_worth_asking(history: TaskHistory, machine: Machine) -> bool:
+    """If a machine's own guest list got no response, only a possible problem is worth more time."""
+    guest_list = find_guest_list(history.reader, machine)
+    response = history.reader.fetch_unrecorded(guest_list, machine.node) if guest_list else None
+    return not is_unanswered(response) or _probe_unexplained(history, machine)
+
+
+def _fetch_statuses(reader: ClusterReader, machines: list[Machine]) -> Statuses:
+    """Fetch the machines' own statuses. A VM can hang alone, so this records no timeout of a node.
+
+    A node that has not listed its machines may hang, so one request tests it first.
+    """
+    asked = [machine for machine in machines if machine.live]
+    unlisted = group_by((m for m in machines if not m.live), lambda machine: machine.node).values()
+    reader.prefetch(*map(_build_status_endpoint, asked + [group[0] for group in unlisted]))
+    responses: Statuses = {}
+    for group in unlisted:
+        response = reader.fetch_unrecorded(_build_status_endpoint(group[0]))
+        if is_unanswered(response):
+            responses |= {machine.vm_id: response for machine in group}
+        else:
+            reader.prefetch(*map(_build_status_endpoint, group))
+            asked += group
+    return responses | {m.vm_id: reader.fetch_unrecorded(_build_status_endpoint(m)) for m in asked}
+
+
+def _build_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
+    endpoint = build_live_status_endpoint(machine)
+    return endpoint if machine.live else replace(endpoint, timeout=DETAIL_TIMEOUT)
+
+
+def _apply_status(history: TaskHistory, machine: Machine, row: GuestStatus) -> Machine:
+    live = parse_live_status(row, machine)
+    updated = replace(
+        _replace_status_and_usage(machine, live),
+        # The node's own figure is 0 until it has been measured.
+        cpu=machine.cpu if live.status == "running" else live.cpu,
+        lock=live.lock,
+        # A task can have left another lock, as a hibernation does.
+        lock_without_task=machine.lock_without_task and live.lock == machine.lock,
+        live=True,
+    )
+    return replace(updated, runs_only_for_backup=probe_runs_only_for_backup(history, updated))
+
+
 def _forget_status(machine: Machine) -> Machine:
+    unknown = _replace_status_and_usage(machine, parse_live_status({}, machine))
+    return replace(unknown, lock_without_task=False, runs_only_for_backup=False)
+
+
+def _replace_status_and_usage(machine: Machine, source: Machine) -> Machine:
     return replace(
         machine,
-        status="unknown",
-        uptime=None,
-        cpu=None,
-        memory_used=None,
-        memory_on_node=None,
-        disk_used=None,
-        disk_total=None,
-        lock_without_task=False,
-        runs_only_for_backup=False,
+        status=source.status,
+        uptime=source.uptime,
+        cpu=source.cpu,
+        memory_used=source.memory_used,
+        memory_on_node=source.memory_on_node,
+        disk_used=source.disk_used,
+        disk_total=source.disk_total,
+        waits_for_cpu=source.waits_for_cpu,
+        waits_for_disk=source.waits_for_disk,
+        waits_for_memory=source.waits_for_memory,
     )

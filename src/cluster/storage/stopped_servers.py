@@ -1,8 +1,8 @@
 """Find the stopped guests that serve an inactive storage, by name or configured address.
 
 No guest agent is asked. A stopped guest may be an old copy of the server, so it is no match if the
-storage is known to be active on any node, or if a running guest or a node matches too. A running
-guest whose address only its agent knows is missed, so a match is never certain.
+storage is known to be active on any node, or if a node or a guest that may be running matches too.
+A running guest whose address only its agent knows is missed, so a match is never certain.
 """
 
 from ...models import Machine
@@ -14,6 +14,7 @@ from ..guests.config_search import (
     fetch_first_configs_in_turn,
     record_unchecked_guests,
 )
+from ..guests.machines import is_node_silent
 from ..guests.networks import parse_ip
 from .served_storages import (
     ServedStorage,
@@ -39,14 +40,14 @@ def fetch_stopped_servers(
     inactive = _fetch_inactive_names(reader, statuses) if stopped else set()
     if not inactive:
         return []
-    running = [machine for machine in all_machines if machine.runs]
+    others = [m for m in all_machines if m.status != "stopped" and not is_node_silent(reader, m)]
     until = reader.elapsed + SEARCH_SECONDS
     served = []
     for storage in fetch_storages_with_server(reader):
         if storage["storage"] not in inactive or fetch_exporting_node(reader, storage):
             continue
         matches = _fetch_matches(reader, storage, stopped, until)
-        if matches and not _fetch_matches(reader, storage, running, until):
+        if matches and not _fetch_matches(reader, storage, others, until):
             served += matches
     return served
 
@@ -69,14 +70,14 @@ def _fetch_matches(
     address = parse_ip(parse_server(storage))
     if not address:
         return match_by_name(storage, guests)
-    are_running = any(guest.runs for guest in guests)
-    if are_running:  # SEARCH_SECONDS does not apply, since a missed match lets an old copy win
+    may_run = any(guest.status != "stopped" for guest in guests)
+    if may_run:  # SEARCH_SECONDS does not apply, since a missed match lets an old copy win
         configs = fetch_first_configs(reader, guests)
     else:
         configs = fetch_first_configs_in_turn(reader, guests, until)
     owners = [guest for guest, config in configs if address in config.addresses]
     if not owners:
-        status = "running" if are_running else "stopped"
+        status = "running" if may_run else "stopped"
         subject = f"whether storage {quote(storage['storage'])} is served by a {status} guest"
         record_unchecked_guests(reader, subject, guests, configs)
     return [ServedStorage(guest, storage) for guest in owners]

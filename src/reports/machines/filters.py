@@ -80,6 +80,10 @@ class Filters:
         """Return the machines that pass the node filter."""
         return [machine for machine in machines if self.node in (None, machine.node)]
 
+    def select_ids(self, machines: Iterable[Machine]) -> set[int]:
+        """Return the IDs of the machines that pass all filters."""
+        return {machine.vm_id for machine in self.select_on_node(machines) if self.match(machine)}
+
     def match(self, machine: Machine) -> bool:
         """Return True if a machine passes the status, name, tag and pool filters."""
         return (

@@ -3,13 +3,13 @@
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import partial
 from typing import Any
 
 from ...cluster.backups.guest_names import fetch_machines_with_names
 from ...cluster.guests.agent import fetch_machines_with_address
 from ...cluster.guests.consistent_state import fetch_machines_and_history
 from ...cluster.guests.machines import GUEST_LIST_ENDPOINTS, fetch_machines
+from ...cluster.guests.networks import parse_ip, parse_mac
 from ...cluster.nodes.reboot_impact import REBOOT_ENDPOINTS
 from ...cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS, TaskHistory
 from ...diagnostics.explanations.load import explain_high_disk_waits
@@ -234,48 +234,60 @@ def _fetch_selection(
     """
     machines = _fetch_all_machines(reader, filters.node)
     filters = filters.choose_between_name_and_id(machines)
-    on_node = filters.select_on_node(machines)
-    address_owners, notes = _fetch_address_matches(reader, filters, on_node)
-    shown_ids = address_owners | {machine.vm_id for machine in on_node if filters.match(machine)}
-    fetch = partial(_fetch_tasks, reader, filters, machines, period, wants_details)
-    machines, history = fetch(shown_ids)
-    # Only the tasks show that these VMs are off, or that their reported status is outdated.
-    changed = filters.select_on_node(
-        m for m in machines if m.runs_only_for_backup or m.status == "unknown"
-    )
-    outdated_ids = {m.vm_id for m in changed if m.status == "unknown" and not filters.match(m)}
-    if dropped_ids := (shown_ids & outdated_ids) - address_owners:
-        shown_ids -= dropped_ids
-        machines, history = fetch(shown_ids)  # a shorter list can need more tasks
-    shown_ids |= {machine.vm_id for machine in changed if filters.match(machine)}
+    machines, history = _fetch_corrected_machines(reader, filters, machines, period, wants_details)
+    address_owners, notes = _fetch_address_matches(reader, filters, machines)
+    shown_ids = address_owners | filters.select_ids(machines)
     return Selection(reader, filters, machines, shown_ids, history, period, wants_details), notes
 
 
-def _fetch_tasks(
+def _fetch_corrected_machines(
     reader: ClusterReader,
     filters: Filters,
     machines: list[Machine],
     period: Span | None,
     wants_details: bool,
-    shown_ids: set[int],
 ) -> tuple[list[Machine], TaskHistory]:
-    """Fetch as many tasks as a list of this length needs, and apply them to the machines."""
+    """Fetch as many tasks as the list needs, and apply them to the machines."""
+    is_address = parse_ip(filters.name) or parse_mac(filters.name)  # any machine may have it
+    known_filters = replace(filters, name=None) if is_address else filters
+    examined_ids = known_filters.select_ids(machines)
+    candidate_ids = replace(known_filters, status=None).select_ids(machines)
+    excluded_ids = {machine.vm_id for machine in machines} - candidate_ids
+    length = len(filters.select_ids(machines))
+    while True:
+        nodes, horizon = _choose_tasks(reader, filters, machines, period, wants_details, length)
+        corrected, history = fetch_machines_and_history(
+            reader, machines, examined_ids, nodes, horizon, excluded_ids
+        )
+        corrected_length = len(filters.select_ids(corrected))
+        if corrected_length >= length:
+            return corrected, history
+        length = corrected_length  # a shorter list can need more tasks
+
+
+def _choose_tasks(
+    reader: ClusterReader,
+    filters: Filters,
+    machines: list[Machine],
+    period: Span | None,
+    wants_details: bool,
+    length: int,
+) -> tuple[list[str], float]:
+    """Return the nodes whose tasks a list of this length needs, and the horizon of its history."""
     needs_all_tasks = (
         period
         or filters.node
         or filters.selects_stopped_machines
-        or len(shown_ids) <= MAX_MACHINES_WITH_DEFAULT_DETAILS
-        or (wants_details and len(shown_ids) <= MAX_MACHINES_WITH_REQUESTED_DETAILS)
+        or length <= MAX_MACHINES_WITH_DEFAULT_DETAILS
+        or (wants_details and length <= MAX_MACHINES_WITH_REQUESTED_DETAILS)
         # Only the migration's task shows whether it is safe to remove such a lock.
         or any(m.lock == "migrate" and m.status == "stopped" for m in machines)
     )
     # A machine may have been on any node. Its history says if it was on one that is offline.
     nodes = reader.online if needs_all_tasks else []
     horizon = min(reader.now - DAY, period.start if period else reader.now)
-    is_full_history = filters.name or len(shown_ids) <= MAX_MACHINES_WITH_FULL_HISTORY
-    return fetch_machines_and_history(
-        reader, machines, shown_ids, nodes, 0 if is_full_history else horizon
-    )
+    is_full_history = filters.name or length <= MAX_MACHINES_WITH_FULL_HISTORY
+    return nodes, 0 if is_full_history else horizon
 
 
 def _fetch_all_machines(reader: ClusterReader, node: str | None) -> list[Machine]:
@@ -299,7 +311,7 @@ def _fetch_address_matches(
     Return their IDs, and if there are none, notes on the machines whose addresses are unknown.
     """
     other_filters = replace(filters, name=None)
-    candidates = [machine for machine in machines if other_filters.match(machine)]
+    candidates = list(filter(other_filters.match, filters.select_on_node(machines)))
     owners, responses = fetch_machines_with_address(reader, candidates, filters.name)
     notes = []
     if responses and not owners:

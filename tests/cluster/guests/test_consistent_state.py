@@ -2,27 +2,42 @@
 
 import pytest
 
+from src.cluster.guests.consistent_state import fetch_machines_and_history
+from src.cluster.guests.machines import fetch_machines
+from src.cluster.tasks.task_lists import TaskHistory
+from src.transport.failover import open_reader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_task_at
 from tests.support.faults import delay_response
-from tests.support.overrides import set_machine, set_resource, set_response
+from tests.support.overrides import (
+    NODES,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+    set_storage,
+)
 from tests.support.scenarios import NOW, healthy_recording, put_under_ha
 from tests.support.tasks import DAY
 
 VMS, NODE_STATUS = "/nodes/pve1/qemu", "/nodes/pve1/status"
 LIVE_STATUS = "/nodes/pve1/qemu/100/status/current"
 FAILED_LIST = set_response(VMS, None, 500, "failed")
-MISSING_LISTS = pytest.mark.parametrize(
-    "fault", [FAILED_LIST, delay_response(VMS, 60)], ids=["failed", "late"]
-)
+FAILED_STATUS = set_response(LIVE_STATUS, None, 500, "failed")
+HUNG_LIST = delay_response(VMS, 60)
+MISSING_LISTS = pytest.mark.parametrize("fault", [FAILED_LIST, HUNG_LIST], ids=["failed", "late"])
+SKIPPED_GUEST_CHECKS = "disk usage inside VMs, frozen VMs"
 REPORTED_STOPPED = set_resource("qemu/100", status="stopped", uptime=0)
 STOPPED = set_machine("qemu/100", status="stopped", uptime=0)
 STOP_WARNING = "WARNING: VM 100 (web) on pve1"
 
 
 def build_recording(*overrides, report_age=200):
-    """Return the cluster with a report of pve1 that has a certain age."""
-    recorded = healthy_recording(*overrides)
+    """Return the cluster with a report of pve1 that has a certain age.
+
+    VM 100's own status fails unless a test sets it, because the replay would copy the report.
+    """
+    recorded = healthy_recording(FAILED_STATUS, *overrides)
     if status := recorded["before"][NODE_STATUS]["data"]:
         status["uptime"] += report_age
     return recorded
@@ -40,6 +55,40 @@ def start_cluster(monkeypatch):
 
 def add_task(task_type, seconds_ago=100, vm_id=100, **options):
     return add_task_at(NOW - START - seconds_ago, task_type, vm_id, seconds=2, **options)
+
+
+def set_live_status(status, vm_id=100, node="pve1", seconds=0, **fields):
+    row = {"vmid": vm_id, "status": "stopped" if status == "stopped" else "running", **fields}
+    response = {"status": 200, "data": row | {"qmpstatus": status}, "seconds": seconds}
+    path = f"/nodes/{node}/qemu/{vm_id}/status/current"
+    return lambda recorded: recorded["before"].update({path: response})
+
+
+def add_vms(vm_ids, reported, task_type, node="pve1", seconds=0):
+    """Add VMs that have a process and a later task. Their own status takes some seconds."""
+    for vm_id in vm_ids:
+        fields = {"type": "qemu", "node": node, "vmid": vm_id, "uptime": 9999}
+        yield set_resource(f"qemu/{vm_id}", status=reported, **fields)
+        yield set_row(f"/nodes/{node}/qemu", "vmid", vm_id, status="running", uptime=9999)
+        yield set_live_status("running", vm_id, node, seconds)
+        yield add_task(task_type, vm_id=vm_id, node=node)
+
+
+def hang_daemon(node):
+    for kind in ("qemu", "lxc"):
+        path = f"/nodes/{node}/{kind}"
+        yield set_response(path, None, 596, "Connection timed out")
+        yield delay_response(path, 30)
+
+
+def list_status_requests(cluster):
+    return [
+        e for e in cluster.exchanges if e.path.endswith("/status/current") and "/nodes/" in e.path
+    ]
+
+
+def fetch_statuses(**filters):
+    return {m.vm_id: m.status for m in new_client().get_all_machines(**filters).machines}
 
 
 def look_up(vm_id=100):
@@ -77,7 +126,8 @@ def test_a_status_that_a_later_task_contradicts_is_unknown(
 
 
 def test_the_status_of_a_container_is_unknown_too(start_cluster):
-    start_cluster(set_response("/nodes/pve1/lxc", None, 500), add_task("vzstop", vm_id=200))
+    paths = "/nodes/pve1/lxc", "/nodes/pve1/lxc/200/status/current"
+    start_cluster(*(set_response(path, None, 500) for path in paths), add_task("vzstop", vm_id=200))
     machine = look_up(200)
     assert (machine.status, machine.disk_used) == ("unknown", None)
 
@@ -117,13 +167,12 @@ def test_a_stop_that_the_live_status_shows_keeps_its_warning(start_cluster):
     assert STOP_WARNING in str(list_problems())
 
 
-def test_a_stop_that_the_list_shows_keeps_its_warning_while_the_list_is_cached(start_cluster):
-    dead_guest = STOPPED, set_machine("qemu/103", uptime=1), set_machine("qemu/112", uptime=1)
-    cluster = start_cluster(*dead_guest, add_task("qmstart"))
+def test_a_stop_that_the_list_shows_keeps_its_warning_in_each_overview(start_cluster):
+    cluster = start_cluster(STOPPED, add_task("qmstart"))
     client = new_client()
     assert STOP_WARNING in str(list_problems(client))
     assert STOP_WARNING in str(list_problems(client))
-    assert len(cluster.requests_to(VMS)) == 1
+    assert not list_status_requests(cluster)
 
 
 @pytest.mark.parametrize(
@@ -132,15 +181,16 @@ def test_a_stop_that_the_list_shows_keeps_its_warning_while_the_list_is_cached(s
         [],
         [add_task("qmstop", status="got timeout")],
         [add_task("hastop")],
-        [add_task("qmstop", node="pve2")],
+        [add_task("qmstop", node="pve2", uptime=30 * DAY + 100)],  # after pve2's report
         [add_task("qmstop", 150), add_task("qmstart")],
     ],
     ids=["no task", "failed", "request to HA", "on another node", "started again"],
 )
 def test_a_status_that_no_task_contradicts_is_the_last_known(start_cluster, tasks):
-    start_cluster(FAILED_LIST, *tasks)
+    cluster = start_cluster(FAILED_LIST, *tasks)
     machine = look_up()
     assert (machine.status, machine.live) == ("running", False)
+    assert not list_status_requests(cluster)
 
 
 def test_a_start_that_had_nothing_to_do_does_not_hide_a_frozen_vm(start_cluster):
@@ -192,16 +242,37 @@ def test_a_filter_goes_by_the_unknown_status(start_cluster, status, is_listed):
     assert any(machine.vm_id == 100 for machine in machines) is is_listed
 
 
-def test_a_list_that_was_cached_before_a_start_shows_no_crash(start_cluster):
-    state = STOPPED, set_machine("qemu/103", uptime=1), set_machine("qemu/112", uptime=1)
-    state += (add_task("qmshutdown", 5000),)
+@pytest.mark.parametrize("status", [FAILED_STATUS, set_live_status("running")])
+def test_a_late_list_from_before_a_start_shows_no_crash(start_cluster, status):
+    state = STOPPED, add_task("qmshutdown", 5000), delay_response(VMS, 4)
     cluster = start_cluster(*state)
     client = new_client()
     assert not list_problems(client)
-    cluster.clock.sleep(25)
-    faults = FAILED_LIST, set_response(LIVE_STATUS, None, 500)
-    cluster.change_to(build_recording(*state, add_task("qmstart", -2), *faults))
+    cluster.clock.sleep(20)
+    cluster.change_to(build_recording(*state, add_task("qmstart", -2), status))
     assert not list_problems(client)
+    assert len(cluster.requests_to(VMS)) == 1
+
+
+def test_a_late_list_from_before_a_stop_does_not_settle_that_a_vm_runs(start_cluster):
+    state = delay_response(VMS, 4), set_storage("local", "pve1", active=0)
+    cluster = start_cluster(*state)
+    client = new_client()
+    assert "CRITICAL" in str(list_problems(client))
+    cluster.clock.sleep(20)
+    cluster.change_to(build_recording(*state, add_task("qmstop", -2), set_live_status("stopped")))
+    assert "CRITICAL" not in str(list_problems(client))
+
+
+@pytest.mark.parametrize(("report_age", "is_stopped"), [(2, True), (15, False)])
+def test_a_late_list_counts_only_if_the_report_is_not_newer(start_cluster, report_age, is_stopped):
+    state = add_task("qmstart", 5000), delay_response(VMS, 4)
+    cluster = start_cluster(*state)
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(20 - cluster.clock.now)
+    cluster.change_to(build_recording(*state, REPORTED_STOPPED, report_age=report_age))
+    assert (STOP_WARNING in str(list_problems(client))) is is_stopped
 
 
 def test_an_unknown_status_keeps_the_findings_on_the_configuration(start_cluster):
@@ -218,16 +289,12 @@ def test_a_plain_list_does_not_wait_for_the_age_of_a_qemu_state(start_cluster):
 def test_a_list_that_an_unknown_status_shortens_to_ten_has_its_backups(start_cluster):
     fields = {"type": "qemu", "node": "pve1", "status": "running", "uptime": 9999}
     others = [set_resource(f"qemu/{vm_id}", vmid=vm_id, **fields) for vm_id in range(500, 504)]
-    start_cluster(FAILED_LIST, add_task("qmshutdown"), *others)
+    cluster = start_cluster(FAILED_LIST, add_task("qmshutdown"), *others)
     result = new_client().get_all_machines(status="running")
     assert len(result.machines) == 10
     assert "are unavailable" not in str(result.notes)
     assert any(machine.last_backup for machine in result.machines)
-
-
-def test_a_plain_list_qualifies_a_qemu_state_that_a_later_task_may_have_ended(start_cluster):
-    start_cluster(set_resource("qemu/100", status="paused"), add_task("qmresume"))
-    assert "is paused (last known status)" in str(new_client().get_all_machines().notes)
+    assert len(cluster.requests_to(LIVE_STATUS)) == 1
 
 
 def test_a_guests_row_can_be_one_round_older_than_its_nodes(start_cluster):
@@ -239,3 +306,204 @@ def test_a_task_from_an_earlier_boot_does_not_date_the_report(start_cluster):
     start = add_task("qmstart", 240, uptime=400 * DAY)
     start_cluster(FAILED_LIST, REPORTED_STOPPED, start, report_age=0)
     assert look_up().status == "stopped"
+
+
+@pytest.mark.parametrize("reported", ["paused", "io-error"])
+@pytest.mark.parametrize("task_type", ["qmresume", "qmstart"])
+def test_a_vm_that_runs_again_has_no_trace_of_its_reported_state(
+    start_cluster, reported, task_type
+):
+    report = set_resource("qemu/100", status=reported)
+    start_cluster(report, add_task(task_type), set_live_status("running"))
+    assert fetch_statuses(status="running")[100] == "running"
+    assert not fetch_statuses(status=reported)
+    assert not list_problems()
+    assert "forces off" not in str(new_client().get_all_machines(node="pve1").notes)
+
+
+def test_a_vm_that_was_paused_after_the_report_is_paused(start_cluster):
+    start_cluster(
+        set_resource("qemu/100", cpu=0.95), add_task("qmpause"), set_live_status("paused")
+    )
+    assert fetch_statuses(status="paused") == {100: "paused"}
+    overview = new_client().get_overview()
+    assert "NOTICE: VM 100 (web) on pve1 is paused. " in str(overview.attention)
+    assert "VM 100" not in str(overview.observations)  # its load is over
+
+
+def test_a_pause_is_read_again_however_long_a_node_has_had_no_report(start_cluster):
+    expired = set_row("/nodes", "node", "pve1", status="unknown")
+    no_report = set_resource("qemu/100", status="unknown")
+    start_cluster(expired, no_report, add_task("qmpause", 5000), set_live_status("paused"))
+    assert fetch_statuses()[100] == "paused"
+
+
+def test_a_vm_that_froze_again_is_critical(start_cluster):
+    frozen = set_resource("qemu/100", status="io-error"), set_live_status("io-error")
+    start_cluster(*frozen, add_task("qmresume"))
+    assert "CRITICAL: VM 100 (web) on pve1 is in state io-error, with" in str(list_problems())
+
+
+def test_the_response_replaces_the_usage_except_the_cpu_load(start_cluster):
+    live = set_live_status("running", cpu=0, uptime=7, mem=2**20, memhost=2**20, lock="snapshot")
+    start_cluster(set_resource("qemu/100", status="paused", cpu=0.5), add_task("qmstart"), live)
+    vm = new_client().get_all_machines().machines[0]
+    assert (vm.cpu, vm.uptime, vm.memory_on_node, vm.lock) == (0.5, 7, 2**20, "snapshot")
+
+
+def test_a_vm_that_a_backup_has_started_after_its_stop_is_off(start_cluster):
+    backup = set_machine("qemu/100", lock="backup"), add_task("vzdump", 50, status=None)
+    live = set_live_status("prelaunch", lock="backup")
+    start_cluster(add_task("qmstop"), *backup, live, FAILED_LIST)
+    assert fetch_statuses(status="stopped")[100] == "prelaunch"
+
+
+def test_a_failed_status_is_a_gap_although_the_list_works(start_cluster):
+    start_cluster(add_task("qmpause"))
+    result = new_client().get_all_machines()
+    assert (result.machines[0].status, result.machines[0].live) == ("unknown", True)
+    assert "live machine status on pve1" in result.notes[-1]
+
+
+def test_a_search_by_address_goes_by_the_corrected_status(start_cluster):
+    interfaces = {"result": [{"name": "eth0", "inet": "192.0.2.77"}]}
+    agent = set_response(f"{VMS}/100/agent/network-get-interfaces", interfaces)
+    resumed = set_resource("qemu/100", status="paused"), add_task("qmresume"), agent
+    start_cluster(*resumed, set_live_status("running"))
+    assert fetch_statuses(name="192.0.2.77") == {100: "running"}
+    start_cluster(*resumed)
+    notes = new_client().get_all_machines(name="192.0.2.77").notes
+    assert "No IP address is known for VM 100 (web): the status is unknown." in notes
+
+
+def test_a_report_that_is_newer_than_the_task_costs_no_request(start_cluster):
+    cluster = start_cluster(add_task("qmpause", uptime=30 * DAY - 95), report_age=5)
+    assert fetch_statuses()[100] == "running"
+    assert not list_status_requests(cluster) + cluster.requests_to(NODE_STATUS)
+
+
+def test_the_list_for_one_node_does_not_check_the_guests_of_others(start_cluster):
+    cluster = start_cluster(*add_vms(range(500, 520), "running", "qmshutdown"))
+    assert 300 in fetch_statuses(node="pve2")
+    assert not [e for e in list_status_requests(cluster) if "pve1" in e.path]
+
+
+def test_a_guest_whose_list_was_not_requested_keeps_its_last_known_status(start_cluster):
+    cluster = start_cluster(add_task("qmshutdown"))
+    reader = open_reader(new_client().api, 10, [])
+    machines, _ = fetch_machines_and_history(reader, fetch_machines(reader, ["pve2"]), [100], [], 0)
+    assert (machines[0].status, machines[0].live) == ("running", False)
+    assert not list_status_requests(cluster)
+
+
+@pytest.mark.parametrize("filters", [{"name": "100"}, {"tag": "front", "status": "running"}])
+def test_a_guest_that_the_other_filters_exclude_is_not_asked(start_cluster, filters):
+    cluster = start_cluster(*add_vms([500], "paused", "qmresume", seconds=60))
+    assert 100 in fetch_statuses(**filters)
+    assert not cluster.requests_to(f"{VMS}/500/status/current")
+
+
+def test_a_guest_whose_list_hangs_is_asked_only_if_it_looks_like_a_problem(start_cluster):
+    vms = *add_vms([500], "running", "qmpause"), *add_vms([501], "io-error", "qmresume")
+    cluster = start_cluster(HUNG_LIST, *vms)
+    statuses = fetch_statuses()
+    assert (statuses[500], statuses[501]) == ("unknown", "running")
+    assert len(list_status_requests(cluster)) == 1
+
+
+@pytest.mark.parametrize("path", ["storage", "lxc"])
+def test_another_timeout_of_its_node_does_not_keep_a_guest_from_being_asked(start_cluster, path):
+    hang = delay_response(f"/nodes/pve1/{path}", 60)
+    start_cluster(hang, add_task("qmpause"), set_live_status("io-error"))
+    assert "is in state io-error" in str(list_problems())
+
+
+def test_one_hung_vm_does_not_end_the_checks_inside_the_guests(start_cluster):
+    cluster = start_cluster(
+        *add_vms([99], "paused", "qmresume", seconds=60), add_task("qmresume", 5, 99), report_age=9
+    )
+    not_seen = str(new_client().get_overview(details=True).not_seen)
+    assert "live machine status on pve1: no response in time" in not_seen
+    assert SKIPPED_GUEST_CHECKS not in not_seen
+    assert cluster.requests_to(f"{VMS}/112/status/current")
+
+
+def test_listed_guests_are_asked_at_once_and_may_take_five_seconds(start_cluster):
+    hung = add_vms(range(500, 505), "paused", "qmresume", seconds=60)
+    cluster = start_cluster(*hung, *add_vms([505], "paused", "qmresume", seconds=4.5))
+    statuses = fetch_statuses()
+    assert [statuses[vm_id] for vm_id in range(500, 506)] == ["unknown"] * 5 + ["running"]
+    assert len({request.sent for request in list_status_requests(cluster)}) == 1
+    assert cluster.clock.now < 6
+
+
+def test_one_unlisted_guest_per_node_is_asked_first(start_cluster):
+    failed_lists = (set_response(f"/nodes/{node}/qemu", None, 500) for node in NODES)
+    cluster = start_cluster(
+        *add_vms(range(500, 505), "paused", "qmresume", seconds=4),
+        *add_vms(range(600, 605), "paused", "qmresume", "pve2", seconds=4),
+        *add_vms(range(700, 705), "paused", "qmresume", "pve3"),
+        *(set_row("/nodes", "node", node, uptime=10**6) for node in NODES),  # as in the UPIDs
+        *failed_lists,
+    )
+    statuses = fetch_statuses()
+    assert [statuses[vm_id] for vm_id in (504, 604, 704)] == ["unknown", "unknown", "running"]
+    assert len(list_status_requests(cluster)) == 1 + 1 + 5
+    assert cluster.clock.now < 4
+
+
+@pytest.mark.parametrize("filters", [{"status": "stopped"}, {"status": "running"}, {}], ids=str)
+def test_reading_again_beside_a_hung_daemon_stays_within_the_calls_time(start_cluster, filters):
+    stopped_ids = range(500, 520)
+    cluster = start_cluster(
+        *add_vms(stopped_ids, "stopped", "qmstart", seconds=60),
+        *(add_task("qmstart", 10, vm_id) for vm_id in stopped_ids),
+        *add_vms([600], "paused", "qmresume", "pve2"),
+        set_row("/nodes", "node", "pve2", uptime=10**6),
+        *hang_daemon("pve1"),
+    )
+    result = new_client().get_all_machines(**filters)
+    assert "20 unknown" in result.summary
+    assert "paused" not in result.summary
+    assert len([e for e in list_status_requests(cluster) if "/qemu/5" in e.path]) <= 1
+    assert round(cluster.clock.now) <= 13
+
+
+def test_late_lists_do_not_keep_every_overview_from_looking_inside_the_guests(start_cluster):
+    cluster = start_cluster(delay_response(VMS, 4), report_age=0)
+    client = new_client()
+    assert SKIPPED_GUEST_CHECKS in str(client.get_overview(details=True).not_seen)
+    cluster.clock.sleep(5)
+    assert SKIPPED_GUEST_CHECKS not in str(client.get_overview(details=True).not_seen)
+
+
+def test_the_number_of_frozen_vms_does_not_multiply_the_scans_of_all_tasks(
+    start_cluster, monkeypatch
+):
+    scans = []
+    list_node_tasks = TaskHistory.list_node_tasks
+
+    def count_scan(*args, **options):
+        scans.append(args)
+        return list_node_tasks(*args, **options)
+
+    def count_scans(vms):
+        fields = {"type": "qemu", "node": "pve1", "status": "io-error", "uptime": 9999}
+        frozen = (set_resource(f"qemu/{i}", vmid=i, **fields) for i in range(500, 500 + vms))
+        start_cluster(*frozen, report_age=0)
+        scans.clear()
+        assert (
+            f"CRITICAL: {vms} machines on pve1 are in" in new_client().get_overview().attention[0]
+        )
+        return len(scans)
+
+    monkeypatch.setattr(TaskHistory, "list_node_tasks", count_scan)
+    assert count_scans(50) == count_scans(20)
+
+
+def test_the_advice_on_a_reboot_ignores_the_unknown_guests_of_other_nodes(start_cluster):
+    start_cluster(set_row("/nodes", "node", "pve2", status="offline"))
+    assert fetch_statuses()[300] == "unknown"
+    notes = str(new_client().get_all_machines(node="pve1").notes)
+    assert "Rebooting pve1 stops" in notes
+    assert "may be running (status unknown)" not in notes

@@ -73,7 +73,7 @@ def check_qemu_states(context: RuleContext) -> Iterator[Finding]:
         labels = join_machine_labels(group)
         verb = inflect(group, "is", "are")
         state = format_qemu_state(status)
-        if any(probe_old_qemu_state(context.fetch_history(), vm) for vm in group):
+        if any(probe_old_qemu_state(reader, vm) for vm in group):
             state += LAST_KNOWN
         text = f"{labels} {verb} {state}{disks}. {describe_qemu_state(status)}"
         severity = Severity.NOTICE if status in PAUSED_STATES else Severity.CRITICAL

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator
 
-from ....cluster.guests.machines import CACHED_GUEST_LISTS
+from ....cluster.guests.machines import OVERVIEW_GUEST_LISTS
 from ....cluster.nodes.load import NodeResource
 from ....cluster.parsing import parse_waits
 from ....models import Machine
@@ -27,7 +27,7 @@ def check_resource_waits(context: RuleContext) -> Iterator[Finding]:
         if is_version_7_or_8(parse_node_version(reader.fetch_dict(NODE_STATUS, node))):
             reader.gaps.add(WAITS_CHECK_LABEL, "not available before Proxmox VE 9", node)
     waits_by_resource: dict[str, list[tuple[float, Machine]]] = defaultdict(list)
-    for endpoint in CACHED_GUEST_LISTS.values():
+    for endpoint in OVERVIEW_GUEST_LISTS.values():
         for node in nodes:
             if error := reader.fetch_error(endpoint, node):
                 reader.gaps.add(WAITS_CHECK_LABEL, error, node)
@@ -64,6 +64,6 @@ RULES = (
         WAITS_CHECK_LABEL,
         Topic.CLUSTER,
         check_resource_waits,
-        (NODE_STATUS, *CACHED_GUEST_LISTS.values()),
+        (NODE_STATUS, *OVERVIEW_GUEST_LISTS.values()),
     ),
 )

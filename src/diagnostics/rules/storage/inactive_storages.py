@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from ....cluster.guests.bind_mounts import TYPES_WITH_PATH, fetch_mounted_storages
 from ....cluster.guests.config import fetch_configs, fetch_machines_with_configs
+from ....cluster.guests.consistent_state import fetch_machines_and_history
 from ....cluster.guests.machines import fetch_machines
 from ....cluster.guests.volumes import VolumeKind
 from ....cluster.history.lifetimes import START_TYPES
@@ -22,7 +23,7 @@ from ....cluster.storage.storages import (
 from ....cluster.storage.thin_pools import THIN_POOLS, fetch_thin_pools
 from ....cluster.tasks.logs import fetch_vzdump_logs
 from ....cluster.tasks.task import Task
-from ....cluster.tasks.task_lists import CLUSTER_TASKS
+from ....cluster.tasks.task_lists import CLUSTER_TASKS, NODE_TASKS
 from ....models import Machine, Storage
 from ....text.formatting import (
     format_command_advice,
@@ -33,6 +34,7 @@ from ....text.formatting import (
 )
 from ....text.names import format_names_or_count, format_storage_names
 from ....text.sanitize import quote, sanitize
+from ....text.times import DAY
 from ....transport.pvestatd import LVM_TYPES
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, STORAGE_CONFIGS
@@ -85,8 +87,12 @@ def _fetch_current_machines(context: RuleContext, inactive: list[Storage]) -> li
     """Return all machines. list_storage has no live status, and a lost storage delays pvestatd."""
     if not context.is_storage_list:
         return context.fetch_all_machines()
-    nodes = {s.nodes[0] for s in inactive if holds_guest_disks(s) or s.type in TYPES_WITH_PATH}
-    return fetch_machines(context.reader, nodes)
+    reader = context.reader
+    nodes = {storage.nodes[0] for storage in inactive}
+    reader.prefetch(CLUSTER_TASKS, NODE_TASKS, nodes=nodes)
+    machines = fetch_machines(reader, nodes)
+    ids = {machine.vm_id for machine in machines if machine.node in nodes}
+    return fetch_machines_and_history(reader, machines, ids, nodes, reader.now - DAY)[0]
 
 
 def _explain_isos(context: RuleContext, storage: str, nodes: list[str]) -> str:
@@ -265,7 +271,6 @@ def _check_machines_on_inactive_storages(
             storages = format_storage_names(name for _, names in affected for name in names)
             verb = inflect(affected, "is", "are")
             state = "running"
-            # list_storage does not wait for the tasks, which could contradict a reported status.
             if context.is_storage_list and not all(machine.live for machine, _ in affected):
                 state += LAST_KNOWN
             text = f"{machines} {verb} {state} with {noun} on inactive {storages}."

@@ -65,7 +65,7 @@ def _describe_why_address_is_unknown(machine: Machine, responses: AddressRespons
     if not machine.live:
         return "the node did not respond"
     if response is None:
-        return "not running"
+        return "the status is unknown" if machine.status == "unknown" else "not running"
     if not isinstance(response, ProxmoxError):
         return "the guest reports none"
     if "No QEMU guest agent configured" in response.detail:

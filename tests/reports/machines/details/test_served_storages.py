@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.apt_runs import list_other_gaps
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.events import START, add_task_at
 from tests.support.faults import PVE3_OFFLINE, delay_response, silence_guest_agent
 from tests.support.outcomes import Outcome
 from tests.support.overrides import (
@@ -19,7 +20,7 @@ from tests.support.overrides import (
     set_vm_disks,
 )
 from tests.support.periods import list_section, replay_state
-from tests.support.scenarios import healthy_recording
+from tests.support.scenarios import NOW, healthy_recording
 
 ADDRESS = "192.0.2.10"
 AGENT = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
@@ -500,6 +501,12 @@ OLD_COPIES = {
         set_response("/nodes/pve2/qemu/300/config?current=1", {"ipconfig0": f"ip={ADDRESS}/24"}),
         delay_response("/nodes/pve1/qemu/100/config", 2.2),
     ],
+    "a guest of unknown status has the address": [
+        set_response("/nodes/pve1/qemu/101/config", {"ipconfig0": f"ip={ADDRESS}/24"}),
+        add_task_at(NOW - START - 5, "qmstart", 101),
+        set_response("/nodes/pve1/qemu/101/status/current", None, 500),
+        set_response("/nodes/pve1/qemu", None, 500),
+    ],
     "a template": [set_machine("qemu/100", template=1)],
 }
 
@@ -510,11 +517,26 @@ def test_list_storage_says_if_a_servers_stop_is_only_its_last_known_status(ask):
     assert "VM 100 (web) on pve1 is stopped (last known status), and has the address" in text
 
 
+def test_a_backup_server_that_has_just_started_is_not_called_stopped(ask):
+    datastore = set_media_status(active=0, type="pbs", content="backup")
+    started = set_row("/nodes/pve1/qemu", "vmid", 100, status="running")
+    text = ask(*HOME_LAB, *STOPPED_NAS, datastore, started, tool="list_storage").text
+    assert 'Storage "media" (pbs) is inactive on pve1.' in text
+    assert "is stopped" not in text
+
+
+def test_a_guest_on_an_offline_node_does_not_rule_out_a_stopped_server(ask):
+    offline = set_row("/nodes", "node", "pve2", status="offline")
+    overrides = *STOPPED_NAS, set_media(server="web"), set_machine("qemu/300", name="web"), offline
+    assert "VM 100 (web) on pve1 is stopped, and has the name" in ask(*HOME_LAB, *overrides).text
+
+
 @pytest.mark.parametrize("case", OLD_COPIES)
 def test_a_stopped_guest_may_be_an_old_copy(ask, list_machines, case):
     overrides = *STOPPED_NAS, *OLD_COPIES[case]
     assert "serves" not in list_machines(*overrides, name="100").text
-    assert "is stopped, and has" not in ask(*HOME_LAB, *overrides, tool="list_storage").text
+    for tool in ("list_infrastructure", "list_storage"):
+        assert "of the storage's server" not in ask(*HOME_LAB, *overrides, tool=tool).text
 
 
 def test_the_search_for_a_stopped_server_is_bounded_and_asks_no_agent(ask, list_requests):
