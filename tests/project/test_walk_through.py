@@ -22,9 +22,9 @@ def load_module(monkeypatch, name):
 
 
 def test_the_new_rule_passes_its_test(ask, monkeypatch):
-    load_module(monkeypatch, "src.cluster.nodes.dns")
-    rule = load_module(monkeypatch, "src.diagnostics.rules.nodes.dns")
+    load_module(monkeypatch, "src.cluster.nodes.subscriptions")
+    rule = load_module(monkeypatch, "src.diagnostics.rules.nodes.subscriptions")
     monkeypatch.setattr("src.reports.infrastructure.report.ALL_RULES", (*ALL_RULES, *rule.RULES))
-    healthy = [set_response(f"/nodes/{node}/dns", {"dns1": "192.0.2.53"}) for node in NODES]
-    tests = load_module(monkeypatch, "tests.diagnostics.rules.nodes.test_dns")
-    tests.test_only_a_node_without_a_dns_server_gets_a_notice(lambda *state: ask(*healthy, *state))
+    healthy = [set_response(f"/nodes/{node}/subscription", {"status": "active"}) for node in NODES]
+    tests = load_module(monkeypatch, "tests.diagnostics.rules.nodes.test_subscriptions")
+    tests.test_only_an_expired_subscription_gets_a_notice(lambda *state: ask(*healthy, *state))

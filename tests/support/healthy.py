@@ -48,6 +48,7 @@ RESPONSES: dict[str, Any] = {
     "/nodes/*/disks/smart": {"health": "PASSED", "type": "ata", "attributes": []},
     "/nodes/*/disks/zfs": [],
     "/nodes/*/disks/zfs/*": {"errors": "No known data errors", "children": []},
+    "/nodes/*/dns": {"search": "lan", "dns1": "192.0.2.53"},
     "/nodes/*/network": [
         {"iface": "eno1", "type": "eth", "exists": 1, "active": 1},
         {"iface": "vmbr0", "type": "bridge", "active": 1, "bridge_ports": "eno1"},

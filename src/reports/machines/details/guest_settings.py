@@ -7,6 +7,7 @@ none here, because the API does not show whether cloud-init has applied theirs.
 
 from ....cluster.guests.config import GuestConfig, fetch_machines_with_configs
 from ....cluster.guests.networks import Interface
+from ....cluster.nodes.name_servers import fetch_name_servers
 from ....models import Machine
 from ....text.formatting import join_present, join_truncated
 from ....transport.endpoints import RESOURCES
@@ -37,13 +38,17 @@ def fetch_guest_settings(selection: Selection) -> Details:
     if not selection.has_few_machines:
         return details
     reader = selection.reader
-    for machine, config in fetch_machines_with_configs(reader, selection.live):
-        if not config.is_complete:
-            continue
+    configs = fetch_machines_with_configs(reader, selection.live)
+    guests = [(machine, config) for machine, config in configs if config.is_complete]
+    containers = [(m, config) for m, config in guests if m.type == "lxc" and config.interfaces]
+    nodes = {container.node for container, config in containers if _copies_name_servers(config)}
+    servers_by_node = fetch_name_servers(reader, nodes)
+    for container, config in containers:
+        host_servers = servers_by_node.get(container.node, [])
+        details.update(container, ip_settings=_format_ip_settings(config, host_servers))
+    for machine, config in guests:
         if machine.type == "qemu":
             details.update(machine, cpu_type=_explain_cpu_type(reader, machine, config))
-        elif config.interfaces:
-            details.update(machine, ip_settings=_format_ip_settings(config))
     return details
 
 
@@ -67,7 +72,7 @@ def _fetch_node_architecture(reader: ClusterReader, node: str) -> str | None:
     return None
 
 
-def _format_ip_settings(config: GuestConfig) -> str:
+def _format_ip_settings(config: GuestConfig, host_servers: list[str]) -> str:
     """Example: eth0: 10.0.0.5/24, gateway 10.0.0.1; name servers: 10.0.0.53, 10.0.0.54."""
     if config.ostype == "unmanaged":
         # Proxmox writes nothing into such a container, but sets up host-managed devices itself.
@@ -79,7 +84,7 @@ def _format_ip_settings(config: GuestConfig) -> str:
         rest = join_present(name_servers, OTHER_SETTINGS_IGNORED, separator="; ")
     else:
         interfaces = config.interfaces
-        rest = _format_name_servers(config)
+        rest = _format_name_servers(config, host_servers)
     return join_present(
         *map(_format_interface, interfaces),
         _lacks_ipv4_gateway(config.interfaces) and "no IPv4 gateway is set",
@@ -110,9 +115,20 @@ def _lacks_ipv4_gateway(interfaces: list[Interface]) -> bool:
     return has_static_address and not may_have_gateway
 
 
-def _format_name_servers(config: GuestConfig) -> str:
-    # Without `nameserver`, each start copies the node's servers, even if `searchdomain` is set.
-    servers = join_truncated(config.name_servers) or "copied from the host"
+def _copies_name_servers(config: GuestConfig) -> bool:
+    """Without `nameserver`, each start copies the node's servers, even if `searchdomain` is set."""
+    return config.ostype != "unmanaged" and not config.name_servers
+
+
+def _format_name_servers(config: GuestConfig, host_servers: list[str]) -> str:
+    """The API does not show which servers a running container has copied, so none is judged."""
+    if config.name_servers:
+        servers = join_truncated(config.name_servers)
+    elif host_servers:
+        present = ", ".join(host_servers)
+        servers = f"copied from the host at each start, and the host now has {present}"
+    else:
+        servers = "copied from the host"
     remark = " (DHCP can replace them)" if _uses_dhcp(config.interfaces) else ""
     return f"name servers: {servers}{remark}"
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
+from tests.support.faults import delay_response
 from tests.support.overrides import set_machine, set_resource, set_response
 from tests.support.periods import list_section
 from tests.support.scenarios import healthy_recording, healthy_scenario
@@ -15,7 +16,9 @@ STATIC = "ip=10.0.0.5/24,gw=10.0.0.1"
 STATIC_TEXT = "eth0: 10.0.0.5/24, gateway 10.0.0.1"
 NO_ADDRESS = "no IPv4 address and no DHCPv4 in Proxmox"
 NO_GATEWAY = "no IPv4 gateway is set"
-HOST_DNS = "name servers: copied from the host"
+COPIED = "name servers: copied from the host"
+HOST_DNS = f"{COPIED} at each start, and the host now has 192.0.2.53"
+NODE_DNS = "/nodes/pve1/dns"
 DHCP_DNS = f"{HOST_DNS} (DHCP can replace them)"
 UNMANAGED = "left to the container, because its OS type is unmanaged"
 IGNORED = "other settings are not applied, because the OS type is unmanaged"
@@ -320,3 +323,82 @@ def test_a_configuration_cached_during_a_creation_is_not_taken_for_complete(
     (machine,) = client.get_all_machines(name=vm_id).machines
     assert len(cluster.requests_to(path)) == 1
     assert (machine.lock, machine.cpu_type, machine.privileged) == (None, None, None)
+
+
+def start_cluster(monkeypatch, *overrides):
+    cluster = ChangingCluster(healthy_recording(*overrides))
+    cluster.start(monkeypatch)
+    return cluster
+
+
+def list_name_server_requests(cluster):
+    return [exchange for exchange in cluster.exchanges if exchange.path.endswith("/dns")]
+
+
+def test_a_container_has_the_name_servers_of_its_node_without_a_verdict(ask):
+    servers = {"dns1": "100.100.100.100", "dns2": "fd7a:115c:a1e0::53", "dns3": "127.0.0.1"}
+    answer, machine = look_up(ask, 200, set_container(STATIC), set_response(NODE_DNS, servers))
+    words = "at each start, and the host now has 100.100.100.100, fd7a:115c:a1e0::53, 127.0.0.1"
+    assert machine["ip_settings"] == f"{STATIC_TEXT}; {COPIED} {words}"
+    assert words in answer.text
+    assert answer.data["notes"] == look_up(ask, 200, set_container(STATIC))[0].data["notes"]
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        set_response(NODE_DNS, None, 500),
+        set_response(NODE_DNS, None, 403, "Permission check failed (/nodes/pve1, Sys.Audit)"),
+        set_response(NODE_DNS, None, 595, "Connection refused"),
+        set_response(NODE_DNS, {"search": "lan"}),
+        delay_response(NODE_DNS, 3.5),
+    ],
+    ids=["failed", "refused", "not forwarded", "no server", "late"],
+)
+def test_a_container_only_copies_name_servers_that_are_unknown(ask, fault):
+    answer, machine = look_up(ask, 200, set_container("ip=dhcp"), fault)
+    assert machine["ip_settings"] == f"eth0: DHCP; {COPIED} (DHCP can replace them)"
+    assert answer.data["notes"] == look_up(ask, 200, set_container("ip=dhcp"))[0].data["notes"]
+
+
+def test_the_name_servers_are_read_once_from_each_node_at_the_same_time(monkeypatch):
+    cluster = start_cluster(
+        monkeypatch,
+        set_container(STATIC),
+        set_container(STATIC, path="/nodes/pve1/lxc/201/config"),
+        set_container(STATIC, path="/nodes/pve3/lxc/402/config?current=1"),
+        set_response("/nodes/pve3/dns", {"dns1": "192.0.2.54"}),
+        *(delay_response(f"/nodes/{node}/dns", 2) for node in ("pve1", "pve3")),
+    )
+    machines = new_client().get_all_machines(name="200 201 402").machines
+    servers = [machine.ip_settings.split()[-1] for machine in machines]
+    assert servers == ["192.0.2.53", "192.0.2.53", "192.0.2.54"]
+    first, second = list_name_server_requests(cluster)
+    assert second.sent < first.answered
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        set_container(STATIC, nameserver="10.0.0.53"),
+        set_container(STATIC, ostype="unmanaged"),
+        set_container("ip=dhcp,host-managed=1", ostype="unmanaged"),
+        set_container(),
+    ],
+    ids=["own servers", "unmanaged", "host-managed", "no device"],
+)
+def test_a_container_that_copies_no_name_servers_costs_no_request(monkeypatch, container):
+    cluster = start_cluster(monkeypatch, container)
+    (machine,) = new_client().get_all_machines(name="200").machines
+    assert COPIED not in str(machine.ip_settings)
+    assert not list_name_server_requests(cluster)
+
+
+def test_no_other_call_reads_the_name_servers(monkeypatch):
+    cluster = start_cluster(monkeypatch, set_container(STATIC), set_vm(net0="bridge=vmbr0"))
+    client = new_client()
+    client.get_overview(details=True)
+    client.get_all_storage()
+    for filters in ({"details": True}, {"node": "pve1"}, {"name": "100"}):
+        client.get_all_machines(**filters)
+    assert not list_name_server_requests(cluster)
