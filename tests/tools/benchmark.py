@@ -75,6 +75,7 @@ AGENT_VM_COUNTS = (3, 10, 30, 100)
 SILENT_AGENT_COUNTS = (0, 1, 6)
 AGENT_ROUNDS = 3
 LOOKUP_GUESTS = 30
+LOOKUP_NAMES = {"VM": "app-0010", "container": "app-0011"}
 VISITED_CLUSTERS = ((1, 14), (1, 30), (3, 30), (16, 400))  # nodes and machines
 DEFAULT_STORAGES_PER_NODE = 2
 SLOW_CALL_CASES: tuple[tuple[int, int, str, dict[str, str]], ...] = (
@@ -367,16 +368,16 @@ def measure_first_details(checkout: Path, environ: dict[str, str], vms: int) -> 
 def measure_lookups(checkouts: list[Path]) -> None:
     """Print the time of a server's first lookup of a running guest, at two latencies."""
 
-    def look_up(checkout: Path, environ: dict[str, str]) -> dict[str, float]:
+    def look_up(checkout: Path, environ: dict[str, str], name: str) -> dict[str, float]:
         with start_server(checkout, environ) as server:
             server.request("tools/list")
             time.sleep(FIRST_CALL_PAUSE)
-            return {"time": measure_time(partial(call_tool, server, "list_machines", **LOOKUP))}
+            return {"time": measure_time(partial(call_tool, server, "list_machines", name=name))}
 
-    for latency in AGENT_LATENCIES:
+    for latency, (kind, name) in product(AGENT_LATENCIES, LOOKUP_NAMES.items()):
         with serve_in_subprocess(1, LOOKUP_GUESTS, latency) as environ:
-            runs = [partial(look_up, checkout, environ) for checkout in checkouts]
-            label = f"lookup among {LOOKUP_GUESTS} guests, {1000 * latency:.0f} ms"
+            runs = [partial(look_up, checkout, environ, name) for checkout in checkouts]
+            label = f"{kind} among {LOOKUP_GUESTS} guests, {1000 * latency:.0f} ms"
             print_figures(label, runs, SLOW_CALL_ROUNDS)
 
 

@@ -281,6 +281,8 @@ def build_cluster(
     for vm in pve.vms:  # the lookup of a stopped VM searches for its address
         mac_address = f"BC:24:11:00:{vm.vmid // 256:02X}:{vm.vmid % 256:02X}"
         vm.config["net0"] = f"virtio={mac_address},bridge=vmbr0"
+    for container in pve.cts:  # its lookup reads the node's name servers
+        container.config["net0"] = "name=eth0,bridge=vmbr0,ip=dhcp"
     if with_rrd:
         for guest in (*pve.vms, *pve.cts):
             guest.status = guest.qmpstatus = "running"
