@@ -79,7 +79,10 @@ def format_finding(finding: Finding) -> str:
 
 
 def format_events(events: list[Event], findings: list[Finding]) -> list[str]:
-    """Return the events' lines, without the errors that a problem quotes for the same time."""
+    """Return the events' lines, without the errors that a problem quotes for the same time.
+
+    This searches the problems' text, because a finding does not keep its quotations as data.
+    """
     lines = []
     for event in events:
         text = event.text

@@ -2,6 +2,9 @@
 
 Each form is complete, because some MCP clients show only one of them. Clients also truncate or
 refuse long results, so each form drops what it must to stay below MAX_RESPONSE_CHARS, and says so.
+
+The sections are already text, so a problem is recognised by its prefix, and a usage table by its
+line breaks.
 """
 
 import json

@@ -27,7 +27,10 @@ def to_machine_row(machine: Machine, list_length: int) -> dict[str, Any]:
 
 
 def _find_redundant_fields(machine: Machine) -> list[str]:
-    """Return the names of the fields that only repeat this machine's other fields or the notes."""
+    """Return the names of the fields that only repeat this machine's other fields or the notes.
+
+    Only the text of `disks_on` shows whether it says more than `storages`.
+    """
     keys = ["last_backup_time", "oldest_snapshot_time"]
     keys.append("unused_disks")  # the notes name the machines that have some on each storage
     if machine.disks_on == " and ".join(machine.storages):  # none of them has a problem

@@ -18,7 +18,10 @@ COARSE_PEAK_NOTE = "At this period's resolution, a peak may count only the busie
 def describe_rates(
     usages: Iterable[Usage | None], lines: Iterable[str], resolution: int | None
 ) -> list[str]:
-    """Return one note if any of an answer's usage figures or lines has a rate."""
+    """Return one note if any of an answer's usage figures or lines has a rate.
+
+    The lines are already text, so a rate in them is recognised by its unit.
+    """
     # Proxmox records network traffic for every running machine, even one without a network device.
     has_usage_rate = any(usage and usage.network_average is not None for usage in usages)
     if not (has_usage_rate or any(map(RATE_PATTERN.search, lines))):
