@@ -99,6 +99,11 @@ HA_TEMPLATES_BY_POLICY = {
         "HA will try to migrate {machines} ({reason}). The shutdown of {node} waits, with no time "
         "limit, for any machine that cannot move."
     ),
+    "maintenance": (
+        "HA will try to migrate {machines} ({reason}). Reboot only when none is running on {node}, "
+        "so first shut down any that cannot move. Otherwise, the node may wait for that machine "
+        "with no time limit, or leave it off in HA state error."
+    ),
     "failover": (
         "HA stops {machines}, and tries another node if {node} stays down for about two minutes "
         "({reason})."

@@ -23,7 +23,7 @@ from ....transport.permissions import has_privilege
 from ....transport.quorum import fetch_quorum
 from ....transport.reader import ClusterReader
 
-MIGRATING_POLICIES = ("migrate", "unknown")
+MIGRATING_POLICIES = ("migrate", "maintenance", "unknown")
 UNKNOWN_TASKS = (
     "The running tasks could not be read, so the shutdown of another node would go unnoticed. "
     "Check the tasks in Proxmox first."
@@ -100,12 +100,16 @@ def fetch_reboot(history: TaskHistory, node: str, machines: list[Machine]) -> Re
 
 
 def fetch_shutdown_policy(reader: ClusterReader, node: str) -> tuple[str, str]:
-    """Return the HA shutdown policy that is in effect on a node, and the reason as text."""
-    if node in fetch_nodes_in_maintenance(reader):
-        return "migrate", f"{node} is in HA maintenance"
+    """Return the HA shutdown policy that is in effect on a node, and the reason as text.
+
+    "maintenance" stands for any policy but "migrate" on a node in HA maintenance. HA then moves the
+    machines, but the shutdown also queues a stop for each (`shutdown_request` in PVE/HA/LRM.pm).
+    """
     options = reader.fetch_dict(CLUSTER_OPTIONS).get("ha") or {}
     # Without Sys.Audit, Proxmox omits the option instead of refusing the request.
     is_visible = has_privilege(reader.fetch_dict(PERMISSIONS), "/", "Sys.Audit")
     default = "conditional" if is_visible and not reader.fetch_error(CLUSTER_OPTIONS) else "unknown"
     policy = sanitize(options.get("shutdown_policy") or default)
+    if node in fetch_nodes_in_maintenance(reader):
+        return policy if policy == "migrate" else "maintenance", f"{node} is in HA maintenance"
     return policy, f"shutdown_policy {policy}"

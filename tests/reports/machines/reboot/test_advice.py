@@ -22,11 +22,16 @@ from tests.support.transcripts import run_scenario
 HA_STATUS = "/cluster/ha/status/current"
 APP_CONFIG = "/nodes/pve3/qemu/400/config?current=1"
 MIGRATE_POLICY = set_response("/cluster/options", {"ha": {"shutdown_policy": "migrate"}})
+MAINTENANCE = set_resource("node/pve3", hastate="maintenance")
 PVE2_OFFLINE = set_row("/nodes", "node", "pve2", status="offline")
 NO_ALLOWED_NODE = "HA rules that allow no available node"
 HOLDS_UP = "can hold up the shutdown of pve3 with no time limit"
 IDLE_LRM = "idle, watchdog standby"
 WAITS = "The shutdown of pve3 waits, with no time limit, for any machine that cannot move."
+WAITS_OR_FAILS = (
+    "Reboot only when none is running on pve3, so first shut down any that cannot move. Otherwise, "
+    "the node may wait for that machine with no time limit, or leave it off in HA state error."
+)
 
 
 def fetch_text(patch: Patch, node: str, *overrides: Override) -> str:
@@ -129,7 +134,7 @@ def test_a_node_with_an_active_watchdog_is_reset_although_it_runs_no_ha_machine(
     "overrides",
     [
         pytest.param([MIGRATE_POLICY], id="policy migrate"),
-        pytest.param([set_resource("node/pve3", hastate="maintenance")], id="maintenance"),
+        pytest.param([MAINTENANCE], id="maintenance"),
         pytest.param([set_response("/cluster/options", None, 500)], id="unknown policy"),
         pytest.param(
             [set_resource("qemu/101", hastate="stopped"), set_response(HA_STATUS, None, 500)],
@@ -183,14 +188,14 @@ OBSTACLES = {
 
 @pytest.mark.parametrize("case", OBSTACLES)
 @pytest.mark.parametrize(
-    "cause",
-    [MIGRATE_POLICY, set_resource("node/pve3", hastate="maintenance")],
+    ("cause", "outcome"),
+    [(MIGRATE_POLICY, WAITS), (MAINTENANCE, WAITS_OR_FAILS)],
     ids=["policy migrate", "maintenance"],
 )
-def test_a_machine_that_may_block_the_shutdown_is_named(monkeypatch, cause, case):
+def test_a_machine_that_may_block_the_shutdown_is_named(monkeypatch, cause, outcome, case):
     override, obstacle = OBSTACLES[case]
     text = fetch_text(monkeypatch, "pve3", cause, add_shared_storage(*NODES), override)
-    assert WAITS in text
+    assert outcome in text
     assert f"rebooted\n- VM 400 (app) {HOLDS_UP}. Obstacles to migration: {obstacle}." in text
 
 
@@ -220,6 +225,22 @@ def test_the_shutdown_waits_for_no_migration_if_ha_stops_its_machines(
     text = fetch_text(monkeypatch, "pve3", options)
     assert f"HA stops VM 400 (app), CT 402 (ct3){expected}" in text
     assert WAITS not in text
+
+
+@pytest.mark.parametrize(
+    ("options", "may_fail"),
+    [
+        pytest.param(set_response("/cluster/options", {}), True, id="the default policy"),
+        pytest.param(set_response("/cluster/options", None, 500), True, id="an unknown policy"),
+        pytest.param(MIGRATE_POLICY, False, id="policy migrate"),
+    ],
+)
+def test_in_maintenance_only_the_policy_migrate_is_sure_to_wait(monkeypatch, options, may_fail):
+    text = fetch_text(monkeypatch, "pve3", MAINTENANCE, options, add_shared_storage(*NODES))
+    assert "HA will try to migrate VM 400 (app), CT 402 (ct3) (pve3 is in HA maintenance)." in text
+    assert "Obstacles" not in text
+    assert (WAITS_OR_FAILS in text) is may_fail
+    assert (WAITS in text) is not may_fail
 
 
 def test_a_container_is_stopped_for_its_migration(monkeypatch):

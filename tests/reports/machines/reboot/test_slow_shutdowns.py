@@ -51,6 +51,12 @@ def list_risks(ask):
     return list_risks
 
 
+@pytest.mark.parametrize(("policy", "count"), [("conditional", 1), ("migrate", 0)])
+def test_in_maintenance_only_the_policy_migrate_spares_a_slow_guest(list_risks, policy, count):
+    maintenance = set_resource("node/pve1", hastate="maintenance")
+    assert len(list_risks(SLOW, UNDER_HA, maintenance, set_policy(policy))) == count
+
+
 def test_a_slow_guest_is_named_with_both_times(list_risks):
     (risk,) = list_risks(SLOW)
     assert risk == (
