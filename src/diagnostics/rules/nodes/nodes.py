@@ -37,6 +37,7 @@ from ....transport.cache import Ttl
 from ....transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ....transport.endpoints import CLUSTER_STATUS, NODE_STATUS
 from ....transport.errors import TokenRejectedByNodeError
+from ....transport.quorum import IDLE_SERVICE_STATES
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_bool, parse_rows
 from ...explanations.load import explain_busiest_machines, explain_node_memory
@@ -88,7 +89,7 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
     reader = context.reader
     statuses = fetch_nodes(reader, names)
     unresponsive = fetch_unresponsive_nodes(reader, names)
-    outages = {n.node: _fetch_node_outage(reader, n, n.node in unresponsive) for n in statuses}
+    outages = {n.node: _fetch_node_outage(context, n, n.node in unresponsive) for n in statuses}
     for outage, nodes in group_by(outages, outages.get).items():
         if not outage:
             continue
@@ -108,8 +109,9 @@ def _check_outages(context: RuleContext, names: Collection[str]) -> Iterator[Fin
 
 
 def _fetch_node_outage(
-    reader: ClusterReader, node: Node, is_unresponsive: bool
+    context: RuleContext, node: Node, is_unresponsive: bool
 ) -> NodeOutage | None:
+    reader = context.reader
     shutdown = fetch_last_shutdown(reader, node.node)
     is_down = node.status == "offline" or is_unresponsive
     if is_down and shutdown and shutdown.start_time > reader.now - MAX_REBOOT_DURATION:
@@ -143,8 +145,20 @@ def _fetch_node_outage(
     is_silent = reader.nodes[node.node].get("status") == "unknown"
     if is_silent and not reader.pvestatd.probe_starting(node.node):
         problem = 'shown as "unknown", so machine and storage figures may be old or missing'
-        return NodeOutage(Severity.WARNING, problem, command="systemctl status pvestatd")
+        advice = _explain_stuck_shutdown(context, node.node) if shutdown else ""
+        return NodeOutage(Severity.WARNING, problem, advice, "systemctl status pvestatd")
     return None
+
+
+def _explain_stuck_shutdown(context: RuleContext, node: str) -> str:
+    """A shutdown stops pvestatd before it waits for HA. Return "" if HA has nothing to wait for."""
+    machines = (machine for machine in context.fetch_all_machines() if machine.node == node)
+    if not any(machine.managed and machine.ha not in IDLE_SERVICE_STATES for machine in machines):
+        return ""
+    return (
+        "The node may be stuck in a shutdown, waiting for an HA machine that cannot move. Run "
+        f"systemctl list-jobs on {node}, which would list that shutdown."
+    )
 
 
 def _explain_ends_of_metrics(context: RuleContext, nodes: list[str]) -> str:

@@ -232,6 +232,37 @@ def test_a_stopped_pvestatd_is_one_warning_and_hides_no_names(monkeypatch):
     assert "HA recovered VM 100 (dc01), CT 200 (pihole)" in text
 
 
+SHUTDOWN_OF_PVE3 = add_finished_task("stopall", "", 6, node="pve3")
+
+
+def set_ha_states_on_pve3(state):
+    return [set_resource(machine, hastate=state) for machine in ("qemu/400", "lxc/402")]
+
+
+def test_a_silent_node_may_be_stuck_in_a_shutdown_that_waits_for_ha(ask):
+    problems = ask(stop_pvestatd, SHUTDOWN_OF_PVE3).data["attention"]
+    (problem,) = (line for line in problems if 'pve3 is shown as "unknown"' in line)
+    assert problem.endswith(
+        "Run systemctl status pvestatd on pve3. The node may be stuck in a shutdown, waiting for "
+        "an HA machine that cannot move. Run systemctl list-jobs on pve3, which would list that "
+        "shutdown."
+    )
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        pytest.param([], id="no shutdown"),
+        pytest.param([SHUTDOWN_OF_PVE3, *set_ha_states_on_pve3(None)], id="no HA machine"),
+        pytest.param([SHUTDOWN_OF_PVE3, *set_ha_states_on_pve3("stopped")], id="stopped by HA"),
+    ],
+)
+def test_another_silent_node_gets_only_the_check_of_pvestatd(ask, state):
+    problems = ask(stop_pvestatd, *state).data["attention"]
+    (problem,) = (line for line in problems if 'pve3 is shown as "unknown"' in line)
+    assert problem.endswith("Run systemctl status pvestatd on pve3.")
+
+
 def test_the_services_of_a_node_that_is_shutting_down_are_no_warning(monkeypatch):
     assert "Service" not in replay_everyday(monkeypatch, "reboot-waits-for-a-guest", 0).text
 
