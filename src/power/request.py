@@ -15,6 +15,7 @@ from ..diagnostics.explanations.machines import (
     build_isolated_node_error,
     build_orphaned_machines_error,
 )
+from ..diagnostics.explanations.nodes import OFFLINE_NODE_ADVICE
 from ..models import KINDS, Action, Goal, Machine, PowerResult, ProxmoxError
 from ..transport.api import Api
 from ..transport.deadlines import REBOOT_CHECK_TIMEOUT
@@ -198,7 +199,7 @@ def _fetch_resource(api: Api, vm_id: int, node: str) -> ResourceRow:
     if is_offline:
         raise ProxmoxError(
             f"{machine.short} is on {machine.node}, which is offline",
-            f"Check the node's power. {_describe_failover(machine)}",
+            f"{OFFLINE_NODE_ADVICE} {_describe_failover(machine)}",
         )
     return matches[0]
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from ..cluster.storage.storages import fetch_node_storages
+from ..diagnostics.explanations.nodes import OFFLINE_NODE_ADVICE
 from ..diagnostics.rules.storage.full_backup_targets import (
     fetch_full_targets,
     fetch_space_failures,
@@ -54,7 +55,7 @@ def _open_node_reader(api: Api, node: str, endpoint: Endpoint[Any]) -> ClusterRe
     if node not in reader.nodes:
         raise build_unknown_node_error(node, reader.nodes)
     if node in reader.offline:
-        raise ProxmoxError(f"Node {node} is offline", "Check power, console and network.")
+        raise ProxmoxError(f"Node {node} is offline", OFFLINE_NODE_ADVICE)
     if error := reader.fetch_error(endpoint, node):
         raise error
     return reader

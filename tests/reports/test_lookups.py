@@ -142,7 +142,10 @@ def test_an_unknown_node_is_refused_with_the_names_of_the_nodes(start_cluster, m
 @pytest.mark.parametrize("method", NODE_METHODS)
 def test_an_offline_node_is_called_offline_and_is_not_asked(start_cluster, method):
     cluster = start_cluster(PVE3_OFFLINE)
-    assert catch_error(method, "pve3").startswith("Node pve3 is offline.")
+    assert catch_error(method, "pve3") == (
+        "Node pve3 is offline. An offline node may still be running its machines, unless HA has "
+        "fenced it. Check power, console and network before any reset."
+    )
     assert [exchange.path for exchange in cluster.exchanges] == ["/nodes"]
 
 

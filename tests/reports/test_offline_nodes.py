@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_rrd_gap
-from tests.support.faults import PVE3_OFFLINE
+from tests.support.faults import PVE3_OFFLINE, add_finished_task
 from tests.support.outcomes import Outcome
 from tests.support.overrides import set_resource, set_response, set_row
 from tests.support.periods import list_section, replay_state
@@ -12,6 +12,10 @@ from tests.support.scenarios import healthy_recording
 from tests.support.tasks import DAY, HOUR
 
 EMPTY_NODE_OFFLINE = set_row("/nodes", "node", "pve4", status="offline")
+MAY_RUN_ON = (
+    "An offline node may still be running its machines, unless HA has fenced it. Check power, "
+    "console and network before any reset."
+)
 
 
 def list_requested_paths(monkeypatch, *overrides):
@@ -29,6 +33,17 @@ def test_a_list_without_filters_reports_an_offline_node_once(ask, arguments, ove
     problems = list_section(ask(override, tool="list_machines", **arguments), "Problems")
     (problem,) = [line for line in problems if "is offline" in line]
     assert problem.startswith(f"CRITICAL: Node {node} is offline.")
+
+
+def test_an_offline_node_may_still_be_running_its_machines(ask):
+    assert ask(PVE3_OFFLINE).data["attention"][0].endswith(MAY_RUN_ON)
+
+
+def test_a_node_that_went_offline_after_a_bulk_shutdown_may_be_meant_to_be_off(ask):
+    shutdown = add_finished_task("stopall", "", 12, node="pve3")
+    problem = ask(PVE3_OFFLINE, shutdown).data["attention"][0]
+    assert problem.endswith("If it should be running, check power and console.")
+    assert "may still be running" not in problem
 
 
 @pytest.mark.parametrize("arguments", [{"node": "pve1"}, {"name": "100"}], ids=str)
@@ -96,7 +111,7 @@ NO_FAILOVER = "HA does not manage the machine, so it will not fail over, even if
 def test_a_refused_start_says_whether_the_machine_fails_over(ask, state, advice):
     offline = set_resource("node/pve3", status="offline"), set_resource("qemu/401", hastate=state)
     answer = ask(*offline, tool="start_machine", expect=Outcome.ERROR, vm_id=401, node="pve3")
-    assert answer.text.endswith(f"Nothing was sent. Check the node's power. {advice}")
+    assert answer.text.endswith(f"Nothing was sent. {MAY_RUN_ON} {advice}")
 
 
 def test_coarse_rrd_data_gives_a_range_for_the_loss_of_contact(ask):

@@ -278,6 +278,8 @@ NO_CLAIM = (
     r"^Storage .* the disks of all its guests are configured with .*",
     r"^Stopped guests and templates are counted.*",
     r"Set to start at boot, but still stopped: .*|(?:is|are) stopped$",
+    r"^An offline node may still be running its machines, unless HA has fenced it$",
+    r"^Check power, console and network before any reset$",
     r"^Forcing quorum with pvecm expected 1 is safe only if the other nodes are powered off$",
     r"^Otherwise a guest can run twice and corrupt its shared disks$",
     r"not requested, because the request could hang$",

@@ -41,6 +41,7 @@ from ....transport.quorum import IDLE_SERVICE_STATES
 from ....transport.reader import ClusterReader
 from ....transport.values import parse_bool, parse_rows
 from ...explanations.load import explain_busiest_machines, explain_node_memory
+from ...explanations.nodes import OFFLINE_NODE_ADVICE
 from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
 from .crashes import check_crashes
 
@@ -123,7 +124,7 @@ def _fetch_node_outage(
             problem = f"offline after a bulk shutdown {when}, as when a node is shut down"
             advice = "If it should be running, check power and console."
             return NodeOutage(Severity.CRITICAL, problem, advice)
-        return NodeOutage(Severity.CRITICAL, "offline", "Check power, console and network.")
+        return NodeOutage(Severity.CRITICAL, "offline", OFFLINE_NODE_ADVICE)
     error = reader.fetch_error(NODE_STATUS, node.node)
     if isinstance(error, TokenRejectedByNodeError):
         problem = "rejecting the API token, although the cluster accepts it"
