@@ -8,6 +8,7 @@ A scan is also traced to a bind mount inside a directory storage on the pool, bu
 a ZFS storage that is mounted elsewhere, such as at /mnt/tank.
 """
 
+import re
 from collections.abc import Iterator
 
 from ....cluster.disks.device_names import DeviceTree
@@ -56,6 +57,8 @@ NO_ZFS_ERRORS_MESSAGE = "No known data errors"
 DAMAGED_FILES_ADVICE = "Run zpool status -v on {node} to list the damaged files."
 HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are states of spares
 WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")
+# ZFS gives one status per pool (check_status in libzfs_status.c). These are about no disk's fault.
+UNRELATED_STATUS = re.compile("hostid|feature|block size|Errata|compatibility")
 SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
@@ -288,7 +291,9 @@ def _advise_on_offline_disks(disks: list[DeviceTree]) -> str:
 
 
 def _quote_zfs(pool: ZfsPool, is_boot_pool: bool) -> str:
-    """Quote ZFS, except for its advice to replace a boot disk, which omits the boot loader."""
+    """Quote ZFS on a fault. Its advice to replace a boot disk omits the boot loader."""
+    if UNRELATED_STATUS.search(str(pool.details.get("status"))):
+        return ""
     action = pool.details.get("action")
     if is_boot_pool and _list_affected_data_disks(pool) and "replace" in str(action).lower():
         action = ""

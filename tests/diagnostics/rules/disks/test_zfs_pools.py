@@ -213,3 +213,56 @@ def test_a_pool_that_is_resilvering_is_left_alone(describe_pools, scan, message,
 def test_a_scrub_or_a_finished_resilver_is_no_running_resilver(describe_pools, scan):
     for problem in describe_pools(build_mirror("healthy", "faulted"), "faulted", scan=scan):
         assert f"the pool is lost. {NO_RESILVER}" in problem
+
+
+UNRELATED_STATUSES = {  # the first sentence of each status and action in zpool_main.c
+    "host ID": (
+        "Mismatch between pool hostid and system hostid on imported pool.",
+        "Export this pool on all systems on which it is imported.",
+    ),
+    "features": (
+        "Some supported and requested features are not enabled on the pool.",
+        "Enable all features using 'zpool upgrade'.",
+    ),
+    "block size": (
+        "One or more devices are configured to use a non-native block size.",
+        (
+            "Replace affected devices with devices that support the configured block size, or "
+            "migrate data to a properly configured pool."
+        ),
+    ),
+    "errata": ("Errata #1 detected.", "To correct the issue run 'zpool scrub'."),
+    "compatibility": (
+        (
+            "This pool has a compatibility list specified, but it could not be read/parsed at this "
+            "time."
+        ),
+        (
+            "Check the value of the 'compatibility' property against the appropriate file in "
+            "/etc/zfs/compatibility.d or /usr/share/zfs/compatibility.d."
+        ),
+    ),
+}
+
+
+def describe_faulted_pool(monkeypatch, status, action):
+    state = (
+        set_layout("tank", build_mirror("healthy", "faulted")),
+        set_details("tank", status=status, action=action),
+    )
+    answer = replay_state(monkeypatch, "zfs/healthy", -1, *state, tool="list_storage")
+    (problem,) = list_section(answer, "Problems")
+    return problem
+
+
+@pytest.mark.parametrize("subject", UNRELATED_STATUSES)
+def test_zfs_is_not_quoted_on_another_subject_than_the_fault(monkeypatch, subject):
+    problem = describe_faulted_pool(monkeypatch, *UNRELATED_STATUSES[subject])
+    assert problem.endswith(f"{NO_RESILVER} {FIND_CAUSE}")
+
+
+def test_zfs_is_quoted_on_a_disks_fault(monkeypatch):
+    status = "One or more devices are faulted in response to persistent errors."
+    action = ACTION_BY_STATUS["faulted"]
+    problem = describe_faulted_pool(monkeypatch, status, action)
+    assert problem.endswith(f'ZFS says: "{status} {action}" {FIND_CAUSE}')
