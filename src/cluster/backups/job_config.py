@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
 
-from ...models import Machine
+from ...models import Machine, Storage
 from ...text.sanitize import sanitize
 from ...transport.endpoint import Endpoint
 from ...transport.reader import ClusterReader
@@ -171,3 +171,12 @@ def fetch_enabled_jobs(reader: ClusterReader) -> list[JobConfig]:
 def probe_no_enabled_job(reader: ClusterReader) -> bool:
     """Whether the cluster is known to have no enabled backup job."""
     return not (reader.fetch_error(BACKUP_JOBS) or fetch_enabled_jobs(reader))
+
+
+def probe_job_may_write_to(reader: ClusterReader, storage: Storage) -> bool:
+    """Whether an enabled job may write to a storage. One that names none may write anywhere."""
+    return bool(reader.fetch_error(BACKUP_JOBS)) or any(
+        storage.shared or any(map(job.runs_on, storage.nodes))
+        for job in fetch_enabled_jobs(reader)
+        if job.target.storage in (storage.storage, "")
+    )

@@ -19,6 +19,7 @@ the pool.
 from collections.abc import Iterator
 
 from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
+from ....cluster.backups.job_config import probe_job_may_write_to
 from ....cluster.backups.record import fetch_backup_record
 from ....cluster.ceph.storages import CEPH_TYPES
 from ....cluster.disks.zfs_pools import (
@@ -28,7 +29,7 @@ from ....cluster.disks.zfs_pools import (
     fetch_zfs_pool_usages,
 )
 from ....cluster.forecast.backup_peaks import BackupPeak
-from ....cluster.forecast.forecasts import Forecast, has_good_news
+from ....cluster.forecast.forecasts import has_good_news
 from ....cluster.guests.bind_mounts import fetch_mounted_storages
 from ....cluster.guests.config import fetch_configs
 from ....cluster.guests.machines import is_node_silent
@@ -193,7 +194,7 @@ def _build_pool_finding(
     names_guests = False
     for shortage in shortages:
         group = _omit_mere_sharers(shortage.storages)
-        sentences += [_describe_usage(group), *_describe_forecast(shortage)]
+        sentences += [_describe_usage(group), *_explain_forecast(context.reader, shortage)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, _choose_subject(shortage)))
         explained = _list_explained(context, shortage._replace(storages=group))
@@ -229,7 +230,7 @@ def _build_storage_finding(
         contents = explain_space_users(context, _list_explained(context, shortage))
     sentences = [
         _describe_usage(group),
-        *_describe_forecast(shortage),
+        *_explain_forecast(context.reader, shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
         *contents,
         *_explain_emptier_pool(context.reader, group),
@@ -385,7 +386,7 @@ def _is_one_file_system(group: list[Storage]) -> bool:
     return len({storage.total for storage in group if storage.type == "dir"}) <= 1
 
 
-def _describe_forecast(shortage: Shortage) -> Iterator[str]:
+def _explain_forecast(reader: ClusterReader, shortage: Shortage) -> Iterator[str]:
     """Add what `_describe_usage` does not say about the date."""
     forecast = shortage.forecast
     name = quote(forecast.storage.storage)
@@ -400,16 +401,21 @@ def _describe_forecast(shortage: Shortage) -> Iterator[str]:
             f"The usage of {name} itself has not grown enough to explain this forecast, so check "
             "what else uses the space."
         )
-    if _may_be_filled_by_new_job(forecast):
+    if _probe_new_job_possible(reader, shortage):
         yield NEW_JOB_ADVICE
 
 
-def _may_be_filled_by_new_job(forecast: Forecast) -> bool:
+def _probe_new_job_possible(reader: ClusterReader, shortage: Shortage) -> bool:
     """Until a backup job reaches its retention, its growth looks like one that never ends."""
+    forecast = shortage.forecast
     storage = forecast.storage
     is_recent = storage.growth is not None and storage.growth.days < WEEK / DAY
     is_for_backups = "backup" in storage.content and not holds_guest_disks(storage)
-    return is_recent and is_for_backups and not forecast.is_filled_by_others
+    if not (is_recent and is_for_backups) or forecast.is_filled_by_others:
+        return False
+    # Storages on one file system have the same size, and a backup to one makes all of them grow.
+    targets = (other for other in shortage.storages if other.total == storage.total)
+    return any(probe_job_may_write_to(reader, target) for target in targets)
 
 
 def _choose_subject(shortage: Shortage) -> str:

@@ -11,7 +11,7 @@ import pytest
 
 from src.diagnostics.explanations.storages import describe_forecast
 from tests.support.changing_cluster import new_client
-from tests.support.overrides import set_storage
+from tests.support.overrides import set_response, set_row, set_storage
 from tests.support.storage_series import (
     GIB,
     NOW,
@@ -135,6 +135,34 @@ def test_a_new_jobs_growth_is_a_warning_that_mentions_pruning(replay, step, tool
     assert problem.startswith('WARNING: Storage "usb"')
     assert "It will be full in about " in problem
     assert "If a backup job is new, pruning may end its growth, so check whether its" in problem
+
+
+def change_job(**options):
+    return set_row("/cluster/backup", "id", "backup-daily", **options)
+
+
+NO_JOB_WRITES_THERE = {
+    "no job": set_response("/cluster/backup", []),
+    "another storage": change_job(storage="local"),
+    "another node": change_job(node="pve2"),
+    "disabled": change_job(enabled=0),
+}
+A_JOB_MAY_WRITE_THERE = {
+    "unknown jobs": set_response("/cluster/backup", None, 500, "got timeout"),
+    "the default storage": change_job(storage=None),
+    "a directory": change_job(storage=None, dumpdir="/mnt/usb/dump"),
+}
+
+
+@pytest.mark.parametrize("jobs", NO_JOB_WRITES_THERE | A_JOB_MAY_WRITE_THERE)
+def test_pruning_is_mentioned_only_if_a_job_may_write_to_the_storage(replay, step, jobs):
+    change = (NO_JOB_WRITES_THERE | A_JOB_MAY_WRITE_THERE)[jobs]
+    state = *fill_by_new_job(step), set_storage("usb", content="backup,iso"), change
+    (problem,) = list_space_problems(replay(*state))
+    assert problem.startswith('WARNING: Storage "usb"')
+    assert "It will be full in about " in problem
+    assert "Run du in the storage's directory" in problem
+    assert ("pruning" in problem) is (jobs in A_JOB_MAY_WRITE_THERE)
 
 
 @pytest.mark.parametrize("content", ["backup,images", "iso"])
