@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import set_row
+from tests.support.overrides import set_response, set_row
 from tests.support.periods import replay_state
 from tests.support.scenarios import NOW
 from tests.support.tasks import HOUR, add_backup_job
@@ -81,3 +81,14 @@ def test_only_a_backup_server_may_prune_by_itself(ask, storage_type, job):
 def test_maxfiles_is_a_retention(ask, options, expected):
     job = set_row("/cluster/backup", "id", "backup-nightly", **options)
     assert f'schedule "21:00", {expected}.' in ask(job).text
+
+
+def test_the_overview_says_that_a_jobs_storage_prunes_nothing(ask):
+    keep_all = set_row("/storage", "storage", "nas", type="nfs", **{"prune-backups": "keep-all=1"})
+    assert 'no retention, and the setting of storage "nas" prunes nothing.' in ask(keep_all).text
+
+
+def test_the_overview_has_a_gap_if_the_retention_of_a_jobs_storage_is_unknown(ask):
+    answer = ask(set_response("/storage", None, 500, "got timeout"))
+    assert "sets no retention (its storage may)." in answer.text
+    assert any("storage configuration" in gap for gap in answer.data["not_seen"])

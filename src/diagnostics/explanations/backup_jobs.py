@@ -21,13 +21,13 @@ INTERRUPTING_MODES = ("stop", "suspend")
 
 
 def explain_all_jobs(history: TaskHistory, machines: list[Machine]) -> list[str]:
-    """Describe the jobs for the overview, which reads a storage only to compare jobs."""
+    """Describe the jobs for the overview."""
     reader = history.reader
     jobs = fetch_enabled_jobs(reader)
     failed_runs = _explain_failed_runs(history)
     lines = []
     shown = jobs[:MAX_JOBS_IN_OVERVIEW]
-    for job, retention in explain_retentions(reader, shown, machines, reads_storage=False):
+    for job, retention in explain_retentions(reader, shown, machines):
         line = _format_job(job, retention) + _explain_root_disks(reader, job, machines)
         lines.append(line + failed_runs.get(job.id, ""))
     if omitted := jobs[MAX_JOBS_IN_OVERVIEW:]:

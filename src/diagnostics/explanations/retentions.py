@@ -55,15 +55,9 @@ def explain_retentions_of_machine(reader: ClusterReader, machine: Machine) -> It
 
 
 def explain_retentions(
-    reader: ClusterReader,
-    jobs: list[JobConfig],
-    machines: Collection[Machine],
-    reads_storage: bool = True,
+    reader: ClusterReader, jobs: list[JobConfig], machines: Collection[Machine]
 ) -> Iterator[tuple[JobConfig, str]]:
-    """Describe each enabled job's retention, and name the others that shorten it for `machines`.
-
-    Without `reads_storage`, the storage's retention is requested only to compare jobs.
-    """
+    """Describe each enabled job's retention, and name the others that shorten it for `machines`."""
     scopes = {job.id: JobScope(reader, job, machines) for job in fetch_enabled_jobs(reader)}
     unexpired = [scope for scope in scopes.values() if not scope.job.has_expired]
     for job in jobs:
@@ -71,10 +65,8 @@ def explain_retentions(
         others = [other for other in unexpired if scope.may_share_backups(other)]
         if job.protects_backups:
             yield job, "protects its backups from pruning"
-        elif others or reads_storage or job.target.is_directory or job.retention:
-            yield job, explain_setting(reader, job) + _explain_other_jobs(scope, others)
         else:
-            yield job, UNREAD_STORAGE
+            yield job, explain_setting(reader, job) + _explain_other_jobs(scope, others)
 
 
 def _explain_other_jobs(job: JobScope, others: list[JobScope]) -> str:

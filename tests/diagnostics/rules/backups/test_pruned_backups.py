@@ -333,12 +333,10 @@ def test_the_clause_of_a_job_compares_only_counts(call):
 
 @pytest.mark.parametrize(
     ("b", "is_requested"),
-    [({}, False), (keep() | {"vmid": "101"}, False), (keep(), True)],
+    [({}, False), (keep() | {"vmid": "101"}, True), (keep(), True)],
     ids=["own retentions", "not compared", "compared"],
 )
-def test_the_storage_is_read_only_for_a_compared_job_without_a_retention(
-    call, monkeypatch, b, is_requested
-):
+def test_the_storage_is_read_only_for_a_job_without_a_retention(call, monkeypatch, b, is_requested):
     urls = record_requests(monkeypatch)
     call(*add_jobs({}, b))
     assert any(url.endswith("/json/storage") for url in urls) is is_requested

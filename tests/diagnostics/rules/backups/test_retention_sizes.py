@@ -191,9 +191,9 @@ def test_an_unread_retention_is_listed_as_not_checked(run):
 
 @pytest.mark.parametrize(
     ("job", "expected"),
-    [(add_job(**keep(last=2)), set()), (add_job(), {"/storage"}), (JOB, {WEEK_PATH})],
+    [(add_job(**keep(last=2)), set()), (add_job(), set()), (JOB, {WEEK_PATH})],
     ids=["it fits", "inherited", "it cannot fit"],
 )
-def test_only_an_inherited_retention_or_a_likely_notice_costs_a_request(run, job, expected):
+def test_only_a_likely_notice_costs_a_request(run, job, expected):
     _, without_sizes = run(job, back_up(dict.fromkeys(SIZES)), *GROWING)
     assert run(job, BACKUPS, *GROWING)[1] - without_sizes == expected
