@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from ....cluster.backups.archives import fetch_backup_storages
 from ....cluster.backups.backups import (
-    DueBackups,
     fetch_backup_jobs,
     find_due_backups,
     probe_backup_covered,
@@ -26,7 +25,6 @@ from ....text.names import format_names_or_count
 from ....text.sanitize import quote
 from ....text.times import DAY, HOUR, TimeFormatter
 from ....transport.endpoints import PERMISSIONS
-from ....transport.reader import ClusterReader
 from ...explanations.backup_jobs import explain_all_jobs, explain_blocking_backup
 from ...explanations.backup_targets import format_target
 from ..base import Finding, Rule, RuleContext, Severity, Topic, Trait
@@ -42,7 +40,7 @@ from .backup_outcomes import (
 )
 from .backup_sizes import check_backup_sizes
 from .backup_space import check_backup_space
-from .empty_backups import check_empty_backups
+from .empty_backups import check_empty_backups, describe_empty_backups
 from .failed_thaws import check_failed_thaws
 from .missed_runs import check_missed_runs
 from .missing_backups import check_missing_backups
@@ -142,7 +140,7 @@ def _check_last_backups(
     ]
     for log_group in group_by(failed_logs, lambda log: (log.target, log.error)).values():
         yield _build_failed_task_finding(log_group, times)
-    yield from _summarize_outcomes(context.reader, outcomes, record.due)
+    yield from _summarize_outcomes(record, outcomes)
 
 
 def _probe_relevant(context: RuleContext, log: BackupLog) -> bool:
@@ -240,10 +238,9 @@ def _build_failed_task_finding(logs: list[BackupLog], times: TimeFormatter) -> F
     return Finding(Severity.WARNING, text, end_times)
 
 
-def _summarize_outcomes(
-    reader: ClusterReader, outcomes: list[BackupOutcome], due: DueBackups
-) -> Iterator[Finding]:
+def _summarize_outcomes(record: BackupRecord, outcomes: list[BackupOutcome]) -> Iterator[Finding]:
     """Report for each storage how many machines are backed up."""
+    reader, due = record.reader, record.due
     outcomes_by_key = {(outcome.machine.vm_id, outcome.target): outcome for outcome in outcomes}
     good = (outcome for outcome in outcomes if outcome.is_up_to_date)
     for target, group in group_by(good, lambda outcome: outcome.target).items():
@@ -258,6 +255,7 @@ def _summarize_outcomes(
         verb = inflect(group, "was", "were")
         when = reader.fetch_time_formatter().format_when(*(o.last_good_time for o in group))
         text = f"{count} {verb} backed up to {format_common_target(group)} {when}"
+        text += describe_empty_backups([record.find_last_good(o.machine, target) for o in group])
         others = ", ".join(f"{number} {state}" for state, number in states.items() if state)
         text += f"; {others}." if others else "."
         yield Finding(Severity.OK, text)

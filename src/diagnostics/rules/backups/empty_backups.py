@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from ....cluster.backups.record import BackupRecord
 from ....cluster.guests.failed_restores import fetch_vms_left_without_disks
+from ....cluster.tasks.vzdump_log import BackupResult
 from ....text.formatting import inflect
 from ....text.names import format_names_or_ids
 from ..base import Finding, RuleContext, Severity
@@ -37,3 +38,11 @@ def check_empty_backups(context: RuleContext, record: BackupRecord) -> Iterator[
         f"configuration, and no disks. {ADVICE}"
     )
     yield Finding(Severity.NOTICE, text)
+
+
+def describe_empty_backups(backups: list[BackupResult]) -> str:
+    """Return the clause that follows a count of good backups, with a leading comma, or ""."""
+    count = sum(backup.has_no_disks for backup in backups)
+    if not count:
+        return ""
+    return inflect(backups, ", but without disks", f", but {count} of them without disks")

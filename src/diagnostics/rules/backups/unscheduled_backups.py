@@ -10,6 +10,7 @@ from ....models import Machine
 from ....text.formatting import inflect, join_truncated, pluralize
 from ....text.times import WEEK
 from ..base import Finding, Severity
+from .empty_backups import describe_empty_backups
 
 
 def check_unscheduled_backups(record: BackupRecord, machines: list[Machine]) -> Iterator[Finding]:
@@ -21,7 +22,9 @@ def check_unscheduled_backups(record: BackupRecord, machines: list[Machine]) -> 
         return
     count = f"{len(recent)} of {pluralize(len(machines), 'machine')}"
     verb = inflect(recent, "was", "were")
-    text = f"{count} {verb} backed up in the last week, {times.format_when(*recent.values())}."
+    text = f"{count} {verb} backed up in the last week, {times.format_when(*recent.values())}"
+    backups = [record.find_last_good(machine) for machine in machines if machine.vm_id in recent]
+    text += f"{describe_empty_backups(backups)}."
     if others := [machine.short for machine in machines if machine.vm_id not in recent]:
         text += f" No recent backup is known for {join_truncated(others)}."
     yield Finding(Severity.OK, text)

@@ -1,14 +1,21 @@
 """Test the VMs that a restore has left without disks, and the backups that hold no disk."""
 
+from functools import partial
+
 import pytest
 
-from tests.support.backup_nights import LAST_NIGHT, PREVIOUS_NIGHT, backup_log_path
+from tests.support.backup_nights import (
+    LAST_NIGHT,
+    PREVIOUS_NIGHT,
+    backup_log_path,
+    call_this_morning,
+)
 from tests.support.events import ROOT, add_task_at, forget_tasks_before
 from tests.support.outcomes import Outcome
 from tests.support.overrides import set_machine, set_response, set_row
 from tests.support.periods import build_recorded_call, list_section, replay_state
 from tests.support.replay import load_recording
-from tests.support.tasks import DAY, HOUR, add_backup_task
+from tests.support.tasks import DAY, HOUR, add_backup_job, add_backup_task
 from tests.support.transcripts import run_scenario
 
 CONFIG = "/nodes/pve1/qemu/105/config"
@@ -176,10 +183,35 @@ def test_the_last_backup_says_if_it_has_no_disk(monkeypatch, state, is_empty):
     assert answer.data["machines"][0].get("backup_has_no_disks", False) is is_empty
 
 
-def add_empty_backup(recorded):
-    add_backup_task(PREVIOUS_NIGHT, 100)(recorded)
-    log = recorded["before"][backup_log_path(PREVIOUS_NIGHT)]["data"]
+@pytest.mark.parametrize(
+    "jobs", [[], [set_response("/cluster/backup", [])]], ids=["in a job", "without a job"]
+)
+def test_the_count_of_backups_says_how_many_have_no_disks(monkeypatch, jobs):
+    answer = replay_state(monkeypatch, "vm-backups/restore-failed-next", 0, *jobs)
+    (line,) = (line for line in answer.data["good_news"] if "were backed up" in line)
+    assert line.startswith("4 of 4 machines")
+    assert line.endswith("at 02:00 (9 h ago), but 1 of them without disks.")
+
+
+def add_empty_backup(recorded, start=PREVIOUS_NIGHT):
+    add_backup_task(start, 100)(recorded)
+    log = recorded["before"][backup_log_path(start)]["data"]
     log.insert(3, {"t": "INFO: backup contains no disks"})
+
+
+@pytest.mark.parametrize(
+    ("error", "is_empty"), [("", False), ("interrupted by signal", True)], ids=["good", "failed"]
+)
+def test_the_count_goes_by_the_last_good_backup(monkeypatch, error, is_empty):
+    answer = call_this_morning(
+        monkeypatch,
+        add_backup_job(LAST_NIGHT, vmid="100"),
+        partial(add_empty_backup, start=LAST_NIGHT),
+        add_backup_task(LAST_NIGHT + HOUR, 100, _100=error),
+    )
+    (line,) = (line for line in answer.data["good_news"] if "was backed up" in line)
+    assert line.startswith("1 of 1 machine")
+    assert line.endswith(", but without disks.") is is_empty
 
 
 def test_only_a_good_backup_ends_the_notice(ask_in_the_morning):
