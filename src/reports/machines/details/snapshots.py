@@ -46,7 +46,7 @@ def fetch_snapshot_details(selection: Selection) -> Details:
         is_in_progress = machine.lock and not machine.lock_without_task
         if incomplete and not is_in_progress:
             text = f"{machine.short} has incomplete snapshots: {join_truncated(incomplete)}."
-            text += " Remove them in Proxmox."
+            text += " Unless a task is removing them now, remove them in Proxmox."
             if selection.has_few_machines and machine.lock in (None, *SNAPSHOT_LOCKS):
                 text += f" {_describe_failed_removal(machine)}"
             details.findings.append(Finding(Severity.NOTICE, text))

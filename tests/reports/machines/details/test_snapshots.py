@@ -6,7 +6,9 @@ from tests.support.overrides import set_machine, set_response
 from tests.support.periods import list_section
 from tests.support.scenarios import NOW
 
-NOTICE = "has incomplete snapshots: later. Remove them in Proxmox."
+NOTICE = (
+    "has incomplete snapshots: later. Unless a task is removing them now, remove them in Proxmox."
+)
 
 
 def add_incomplete_snapshot(machine, age=3600):
