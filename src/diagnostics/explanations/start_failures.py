@@ -54,7 +54,8 @@ FULL_ROOT_DISK_HINT = (
     "size=0) and the storage has room."
 )
 # pve-container checks each passed-through device before LXC runs (get_device_mode_and_rdev).
-DEVICE_PATH = r"(/dev/[\w/.:@+-]+)"
+# A path can contain colons, but one at its end introduces the reason. It has no shell syntax.
+DEVICE_PATH = r"(/dev/[\w/.:@+-]+)(?<!:)"
 REJECTED_DEVICE_PATTERN = re.compile(
     f"{DEVICE_PATH} is not a device|Device {DEVICE_PATH} does not exist|"
     f"Error accessing device {DEVICE_PATH}"
@@ -205,7 +206,8 @@ def _explain_rejected_device(
     owner = "the" if machine else "each"
     option = config.device_options.get(path) if config else None
     path_check = f"check the path on {owner} container's Resources page"
-    advice = f"Run ls -ld {path} on {node}, and {path_check}."
+    pattern = re.sub(r"\d+$", "*", path)  # a device's number can change, as from card0 to card1
+    advice = f"Run ls -ld {pattern} on {node}, and {path_check}."
     if MISSING_NVIDIA_DEVICE_PATTERN.match(error[0]):
         advice = (
             "One possible cause is that the node's NVIDIA driver was not loaded, as after a kernel "

@@ -42,6 +42,8 @@ HOOK_FAILED = (
 NO_AGENT_ERROR = (
     "QEMU Guest Agent is not running - VM {id} qga command 'guest-ping' failed - got timeout"
 )
+ACCESS_ERROR = "Error accessing device {}: Permission denied"
+GPU_BY_PATH = "/dev/dri/by-path/pci-0000:00:02.0-card"
 SHUTDOWN_FAILED = "VM quit/powerdown failed - got timeout"
 
 # The task type, the exit status, the log, and the lines that must be quoted.
@@ -167,17 +169,19 @@ def test_optional_devices_are_not_blamed_for_a_failed_start(monkeypatch: Patch) 
 
 
 @pytest.mark.parametrize(
-    ("error", "path", "option"),
+    ("error", "path", "pattern", "option"),
     [  # from LXC/Tools.pm in pve-container
-        ("{} is not a device", "/dev/dri/renderD128", "dev1"),
-        ("Device {} does not exist", "/dev/net/tun", "dev0"),
-        ("Error accessing device {}", "/dev/dri/renderD128", "dev1"),
-        ("Device {} does not exist", "/dev/dri/card1", None),  # the option was changed since
-        ("{} is not a device", "/dev/nvidia0", None),
-        ("Error accessing device {}", "/dev/nvidia0", None),
+        ("{} is not a device", "/dev/dri/renderD128", "/dev/dri/renderD*", "dev1"),
+        ("Device {} does not exist", "/dev/net/tun", "/dev/net/tun", "dev0"),
+        (ACCESS_ERROR, "/dev/dri/renderD128", "/dev/dri/renderD*", "dev1"),
+        (ACCESS_ERROR, GPU_BY_PATH, GPU_BY_PATH, None),
+        ("Device {} does not exist", "/dev/dri/card1", "/dev/dri/card*", None),  # a former option
+        ("{} is not a device", "/dev/nvidia0", "/dev/nvidia*", None),
+        ("Error accessing device {}", "/dev/nvidia0", "/dev/nvidia*", None),
+        (ACCESS_ERROR, "/dev/tun;$(id)", "/dev/tun", None),
     ],
 )
-def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, option):
+def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, pattern, option):
     error = error.format(path)
     options = {"dev0": "path=/dev/net/tun", "dev1": "/dev/dri/renderD128,gid=104"}
     config = set_response("/nodes/pve1/lxc/204/config", options)
@@ -191,7 +195,7 @@ def test_a_rejected_device_is_named_with_its_option(monkeypatch, error, path, op
     ):
         expect = expect_error_if(scenario.tool == "start_machine")
         text = run_scenario(scenario, monkeypatch, expect)[0].text
-        assert f"Run ls -ld {path} on pve1, and check the path" in text
+        assert f"Run ls -ld {pattern} on pve1, and check the path" in text
         assert [name for name in options if name in text] == ([option] if option else [])
         assert "NVIDIA" not in text
 

@@ -113,7 +113,7 @@ def test_such_a_start_after_a_deliberate_shutdown_is_a_warning_too(monkeypatch):
     [
         (
             "Device /dev/dri/card0 does not exist",
-            "Run ls -ld /dev/dri/card0 on pve, and check the path on each container's Resources",
+            "Run ls -ld /dev/dri/card* on pve, and check the path on each container's Resources",
         ),
         ("Device /dev/nvidia0 does not exist", "Run nvidia-smi on pve, which fails if the driver"),
         (NO_PID, f'"{NO_PID}". Run pct start 201 --debug on pve for details.'),
