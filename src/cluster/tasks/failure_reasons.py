@@ -57,6 +57,8 @@ ROUTINE_LINE = re.compile(r"INFO: |TASK |task started by HA|no content$")
 # QEMU names each missing CPU feature in a warning, once for each virtual CPU, but not in its error.
 CPU_FEATURE_WARNING = "host doesn't support requested feature:"
 CPU_FEATURE_ERROR = "Host doesn't support requested features"
+# A migration says this whatever made ssh fail. It first logs the command, and then ssh's output.
+SSH_ERROR = "Can't connect to destination address"
 # The rest of this line can have a webhook's secret address, so it is never quoted.
 NOTIFICATION_ERROR = "could not notify via target"
 MAX_QUOTED_LINES = 3
@@ -143,6 +145,8 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
     if CPU_FEATURE_ERROR in cause:
         features = list(dict.fromkeys(line for line in log if CPU_FEATURE_WARNING in line))
         return _join_lines([*features[:MAX_QUOTED_LINES], cause])
+    if SSH_ERROR in cause and (output := _parse_last_ssh_output(log)):
+        return _join_lines([output, cause])
     return sanitize(cause, MAX_STATUS_CHARS) or sanitize(status)
 
 
@@ -169,6 +173,13 @@ def _parse_apt_errors(log: list[str]) -> list[str]:
     # the final summary lacks the reason, the line after "Err:" has it.
     summary_errors = re.findall(r"^[EW]: (Failed to fetch .+)", text, re.MULTILINE)
     return summary_errors or re.findall(r"^Err:\d+ (.+\n .+)", text, re.MULTILINE)
+
+
+def _parse_last_ssh_output(log: list[str]) -> str:
+    """Return ssh's reason, or "" if it gave none. Its earlier lines can be a login banner."""
+    earlier = list(takewhile(lambda line: SSH_ERROR not in line, log))
+    last = LOG_LINE.match(earlier[-1]) if earlier else None
+    return last[2] if last and not last[2].startswith("# ") else ""
 
 
 def _parse_root_cause(log: Iterable[str], programs: list[str]) -> str:

@@ -455,6 +455,44 @@ def test_an_error_is_preferred_to_the_progress_and_cleanup_around_it():
     assert parse_failure_reason(QEMU_EXITED, log) == error
 
 
+SSH_COMMAND = (
+    "# /usr/bin/ssh -e none -o 'BatchMode=yes' -o 'HostKeyAlias=pve2' root@10.0.0.2 /bin/true"
+)
+NO_SSH = "Can't connect to destination address using public key"
+NO_SSH_ON_MIGRATION_NETWORK = (
+    "Can't connect to destination address (10.0.0.2) using public key authentication"
+)
+
+
+def parse_aborted_migration(lines, error):
+    """The log has the form of PVE/AbstractMigrate.pm."""
+    messages = [*lines, f"ERROR: migration aborted (duration 00:00:00): {error}"]
+    log = [LOG_TIME + message for message in messages]
+    return parse_failure_reason("migration aborted", [*log, "TASK ERROR: migration aborted"])
+
+
+@pytest.mark.parametrize("error", [NO_SSH, NO_SSH_ON_MIGRATION_NETWORK])
+@pytest.mark.parametrize(
+    "output",
+    [
+        [
+            "@    WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED!     @",
+            "Host key verification failed.",
+        ],
+        ["ssh: connect to host 10.0.0.2 port 22: Connection refused"],
+        ["Authorized users only.", "root@10.0.0.2: Permission denied (publickey,password)."],
+    ],
+    ids=["a changed host key", "a closed port", "a login banner"],
+)
+def test_a_migration_that_fails_on_ssh_has_the_last_line_of_ssh(output, error):
+    assert parse_aborted_migration([SSH_COMMAND, *output], error) == f"{output[-1]} / {error}"
+
+
+def test_neither_the_ssh_command_nor_an_earlier_warning_is_quoted():
+    warning = "Used shared storage 'nas' is not online on source node!"
+    assert parse_aborted_migration([warning, SSH_COMMAND], NO_SSH) == NO_SSH
+
+
 def load_failure_logs() -> set[tuple[str, ...]]:
     """Return the logs of all failed tasks in the recordings."""
     logs = set()
