@@ -75,7 +75,12 @@ CONNECTION_FAILURES: tuple[tuple[Any, str, str], ...] = (
     (
         TIMEOUT_ERRORS,
         "the request timed out",
-        "Proxmox may be overloaded, or a node may be down. Try again in a minute.",
+        # Without pve-cluster or its TLS key, pveproxy keeps its port open, but does not respond.
+        (
+            "Proxmox may be overloaded, or a node may be down. Try again in a minute. If the error "
+            "persists, check that the node is on and reachable, and run systemctl status pveproxy "
+            "pve-cluster on it."
+        ),
     ),
     (Exception, CLOSED_REASON, CLOSED_ADVICE),
 )

@@ -166,6 +166,7 @@ def test_a_request_whose_tls_handshake_fails_is_not_lost(monkeypatch, is_reset):
             with pytest.raises(ProxmoxError, match="Cannot reach") as error:
                 client.api.get("nodes/pve/storage")
             assert not error.value.lost
+            assert ("systemctl status pveproxy pve-cluster" in error.value.advice) is not is_reset
 
 
 @pytest.mark.parametrize("call", CALLS[:2], ids=["overview", "list_storage"])
