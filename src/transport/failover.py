@@ -17,6 +17,7 @@ from .reader import ClusterReader, matches_node_name
 from .route import Membership
 
 HEAD_START = 1.0  # seconds for a URL to respond before the next URL is tried as well
+ONE_CLUSTER_STEPS = "list only the nodes of one cluster in PROXMOX_URL, and restart the MCP server."
 
 
 def open_reader(
@@ -58,7 +59,7 @@ def choose_url(api: Api) -> Api:
         if isinstance(result, ProxmoxError):
             failures.append(result)
         elif not route.accept(url, result):
-            failures.append(_build_other_cluster_error(url, result))
+            failures.append(_build_other_cluster_error(url, result, route.cluster))
         elif result.is_quorate is False:
             chosen = chosen or url
         else:
@@ -96,10 +97,19 @@ def _fetch_memberships(api: Api) -> Iterator[tuple[str, Membership | ProxmoxErro
     yield from postponed
 
 
-def _build_other_cluster_error(url: str, membership: Membership) -> ProxmoxError:
+def _build_other_cluster_error(
+    url: str, membership: Membership, in_use: Membership | None
+) -> ProxmoxError:
+    """Without corosync, a node names neither its cluster nor the other nodes."""
+    if not (in_use and in_use.name and (membership.name or membership.is_standalone)):
+        return ProxmoxError(
+            f"{url} was not used: this server could not confirm that it belongs to the cluster or "
+            "host that has been in use",
+            f"If {url} belongs to another cluster or host, {ONE_CLUSTER_STEPS}",
+        )
     owner = "a standalone host" if membership.is_standalone else "another cluster"
     return ProxmoxError(
-        f"{url} was not used: it belongs to {owner}, not to the cluster or host that this server "
-        "has been using",
-        "List only the nodes of one cluster in PROXMOX_URL, and restart the MCP server.",
+        f"{url} was not used: it belongs to {owner}, not to the cluster that this server has been "
+        "using",
+        f"To fix this, {ONE_CLUSTER_STEPS}",
     )

@@ -634,6 +634,21 @@ def test_the_url_of_another_cluster_is_never_used_for_failover(
     assert other_node.posts == []
 
 
+def test_a_node_without_corosync_is_neither_used_nor_said_to_be_in_another_cluster(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    for fake, name in ((cluster, "pve1"), (other_node, "pve2")):
+        fake.rows |= NO_COROSYNC
+        set_membership(fake, "", name)
+    assert two_urls.get_version()
+    cluster.raw["/cluster/status"] = drop_connection
+    with pytest.raises(ProxmoxError) as caught:
+        two_urls.set_machine_state("pve1", 100, "stop")
+    assert f"{other_node.pve.url} was not used: this server could not confirm" in str(caught.value)
+    assert "it belongs to another cluster" not in str(caught.value)
+    assert other_node.posts == []
+
+
 def test_a_token_without_sys_audit_tells_clusters_apart_by_their_nodes(
     cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
 ) -> None:
@@ -642,7 +657,7 @@ def test_a_token_without_sys_audit_tells_clusters_apart_by_their_nodes(
     cluster.pve.add_node("pve2")
     assert list_names(two_urls) == ["test-vm"]
     cluster.raw["/cluster/status"] = drop_connection
-    with pytest.raises(ProxmoxError, match="was not used: it belongs to a standalone host"):
+    with pytest.raises(ProxmoxError, match="was not used: this server could not confirm that"):
         list_names(two_urls)
     other_node.pve.add_node("pve2")
     assert list_names(two_urls) == ["prod-db"]
