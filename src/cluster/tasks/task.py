@@ -126,8 +126,9 @@ class Task(NamedTuple):
         """The node's uptime in seconds when the task started, or infinity if it is unknown.
 
         The fourth field of a UPID is the start time of the task's process, in ticks since the boot.
+        It has eight or nine digits (PVE/UPID.pm).
         """
-        match = re.match(r"UPID:[^:]+:\w+:([0-9A-F]{8,}):", self.upid)
+        match = re.match(r"UPID:[^:]+:\w+:([0-9A-F]{8,9}):", self.upid)
         return int(match[1], 16) / UPTIME_TICKS_PER_SECOND if match else math.inf
 
     def overlaps(self, start: float, end: float) -> bool:

@@ -1,5 +1,7 @@
 """Test how the nodes' task lists are merged into a history for each machine."""
 
+import math
+
 import pytest
 
 from src.cluster.backups.search import list_backup_tasks
@@ -160,3 +162,14 @@ def test_the_backups_of_a_machine_are_collected_from_every_node_that_hosted_it()
     elsewhere = [build_task_row("vzdump", "", 40), build_task_row("vzdump", 101, 10)]
     history = build_history(pve1=[build_task_row("vzdump", "", 60)], pve2=moved, pve3=elsewhere)
     assert [task.start_time for task in list_backup_tasks(history, VM)] == [60, 50, 20]
+
+
+@pytest.mark.parametrize(
+    ("ticks", "uptime"),
+    [("00000064", 1), ("100000004", 42_949_673), (400 * "F", math.inf)],
+    ids=["8 digits", "9 digits", "400 digits"],
+)
+def test_the_uptime_in_a_upid_has_eight_or_nine_digits(ticks, uptime):
+    upid = f"UPID:pve1:0000C350:{ticks}:6B2F4CDD:startall::root@pam:"
+    (task,) = parse_tasks([build_task_row("startall", "", 0, upid=upid)])
+    assert task.node_uptime == uptime
