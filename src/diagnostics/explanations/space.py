@@ -3,37 +3,20 @@
 A `group` holds the storages that share the space. A storage without a type is a node's root disk.
 """
 
-from typing import NamedTuple
-
 from ...cluster.ceph.storages import CEPH_TYPES
 from ...cluster.storage.storages import has_run_out, holds_guest_disks
 from ...models import Storage
 from ...text.formatting import inflect
 from ...text.names import format_storage_names
 
-
-class Effect(NamedTuple):
-    """A clause that says what a lack of space does, in two tenses."""
-
-    present: str
-    future: str
-
-
-ROOT_DISK_EFFECT = Effect(
-    "the node cannot write its configuration, tasks or logs",
-    "the node will be unable to write its configuration, tasks or logs",
-)
+ROOT_DISK_EFFECT = "the node cannot write its configuration, tasks or logs"
 # The API does not show that a container's file system has become read-only.
-GUEST_EFFECT = Effect(
-    "writes to guest disks on it fail (VMs pause, and containers can become read-only)",
-    "writes to guest disks on it will fail (VMs pause, and containers can become read-only)",
+GUEST_EFFECT = "writes to guest disks on it fail (VMs pause, and containers can become read-only)"
+ZFS_EFFECT = (
+    "containers, sparse disks and new snapshots have no room (reserved disks can still write)"
 )
-ZFS_EFFECT = Effect(
-    "containers, sparse disks and new snapshots have no room (reserved disks can still write)",
-    "containers, sparse disks and new snapshots will have no room (reserved disks can still write)",
-)
-CEPH_EFFECT = Effect("guests' writes hang", "guests' writes will hang")
-ALLOCATION_EFFECT = Effect("new volumes have no room", "new volumes will have no room")
+CEPH_EFFECT = "guests' writes hang"
+ALLOCATION_EFFECT = "new volumes have no room"
 # Other types, such as thick LVM, may allocate a disk's whole size when it is created.
 GUEST_EFFECTS_BY_TYPE = {
     **dict.fromkeys(("lvmthin", "dir", "btrfs", "nfs", "cifs", "glusterfs"), GUEST_EFFECT),
@@ -70,24 +53,24 @@ ADVICE_BY_TYPE = {  # the first type that a group has decides
 
 
 def describe_effects(group: list[Storage], subject: str = "", has_guest_disks: bool = True) -> str:
-    """Say what has stopped working if the space has run out, and otherwise what will.
+    """Say what has stopped working if the space has run out, and otherwise what would.
 
     `subject` names the storage that the finding calls "it".
     """
-    if exhausted := list(filter(has_run_out, group)):
-        clauses = [effect.present for effect in _list_effects(exhausted, subject, has_guest_disks)]
-        return f"Its space has run out, so {_join_clauses(clauses)}."
-    clauses = [effect.future for effect in _list_effects(group, subject, has_guest_disks)]
-    return f"When its space runs out, {_join_clauses(clauses)}."
+    exhausted = list(filter(has_run_out, group))
+    effects = _join_clauses(_list_effects(exhausted or group, subject, has_guest_disks))
+    if exhausted:
+        return f"Its space has run out, so {effects}."
+    return f"If its space runs out, {effects}."
 
 
-def _list_effects(storages: list[Storage], subject: str, has_guest_disks: bool) -> list[Effect]:
+def _list_effects(storages: list[Storage], subject: str, has_guest_disks: bool) -> list[str]:
     effects = []
     if names := [storage.storage for storage in storages if "backup" in storage.content]:
         target = format_storage_names(names)
         if subject in names:  # the finding has just named them
             target = inflect(names, "it", "these storages")
-        effects.append(Effect(f"backups to {target} fail", f"backups to {target} will fail"))
+        effects.append(f"backups to {target} fail")
     for storage in storages:
         if has_guest_disks and holds_guest_disks(storage):
             effects.append(GUEST_EFFECTS_BY_TYPE.get(storage.type, ALLOCATION_EFFECT))

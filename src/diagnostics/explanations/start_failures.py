@@ -76,8 +76,8 @@ UNCONFIRMED_BOOT = (
     "A process exists, so its status is running, but the guest may never have booted. Check its "
     "console and its storage."
 )
-FULL_DISK_EFFECT = "The machine will freeze or fail if its disks cannot grow."
-FULL_MOUNT_EFFECT = "Writes to the bind mounts on it will fail if the space runs out."
+FULL_DISK_EFFECT = "If the machine's disks cannot grow, it pauses or fails."
+FULL_MOUNT_EFFECT = "If its space runs out, writes to the bind mounts on it fail."
 ASK_BEFORE_STOPPING_ADVICE = "Ask the user before stopping another machine."
 
 

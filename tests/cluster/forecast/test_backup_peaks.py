@@ -137,8 +137,8 @@ def test_the_overview_says_how_much_space_the_peak_takes(replay, step):
         "last 21 days. "
         "It will be full in about 3 days if that continues, or sooner during a backup. That "
         'date is for a recurring peak: storage "usb" has 230.0 GiB free, and temporarily needs '
-        f"about {size}, as when a backup is written before the old one is pruned. When its space "
-        "runs out, backups to it will fail. Run du in the storage's directory on pve to see what "
+        f"about {size}, as when a backup is written before the old one is pruned. If its space "
+        "runs out, backups to it fail. Run du in the storage's directory on pve to see what "
         "uses the space."
     )
 

@@ -58,8 +58,8 @@ def test_unpruned_backups_give_one_notice_for_the_pool(replay, step, call):
         'NOTICE: Storage "local-zfs" on pve is 74% full. It shares its free space with storage '
         f'"local". Its free space fell {loss}. It will be full in about 9 days if that continues, '
         "or sooner during a backup. Most of the growth is on "
-        'storage "local". When its space runs out, backups '
-        'to storage "local" will fail, and containers, sparse disks and new snapshots will have no '
+        'storage "local". If its space runs out, backups '
+        'to storage "local" fail, and containers, sparse disks and new snapshots have no '
         f"room (reserved disks can still write). {ZFS_ADVICE}"
     )
 
@@ -359,7 +359,8 @@ def test_a_surge_on_the_default_storage_names_the_root_disk(replay, step):
     root_disk = set_row("/nodes", "node", "pve", disk=170 * GIB, maxdisk=240 * GIB)
     (problem,) = list_space_problems(replay(*fill_rpool(step, two_nights_at, free=70), root_disk))
     assert 'It shares its free space with storage "local" and the root disk.' in problem
-    assert "the node will be unable to write its configuration" in problem
+    assert "If its space runs out" in problem
+    assert "the node cannot write its configuration" in problem
 
 
 @pytest.mark.parametrize("percent", [78, 94], ids=["storages", "pool"])
@@ -375,7 +376,8 @@ def test_a_storage_that_is_too_full_for_a_date_does_not_hide_a_surge_beside_it(
         'The usage of storage "local" grew 60.0 GiB in the last 2 days. Storage "local" has only '
         "10.0 GiB free, and will be full within a day if that continues."
     ) in problem
-    assert "the node will be unable to write its configuration" in problem
+    assert "If its space runs out" in problem
+    assert "the node cannot write its configuration" in problem
 
 
 @pytest.mark.parametrize("cleaned_up", [0, 100])
@@ -394,7 +396,8 @@ def test_the_date_of_an_idle_storage_leaves_the_finding_about_the_full_one(repla
         replay(*share_space(lambda age: 10 + 3 * age / DAY, usages, step))
     )
     assert 'Storage "local-zfs" will be full in about 3 days' in problem
-    assert 'backups to storage "local" will fail' in problem
+    assert "If its space runs out" in problem
+    assert 'backups to storage "local" fail' in problem
     assert OTHER_DATA not in problem
 
 

@@ -212,8 +212,8 @@ def test_storages_on_one_full_file_system_are_reported_as_one_finding(monkeypatc
     text = 'Storage "backup" on pve1 is 95% full, and its usage trend is unknown. It shares its '
     text += 'file system with storage "iso", storage "local" and the root disk.'
     effect = (
-        "When its space runs out, backups to these storages will fail, and the node will be unable "
-        "to write its configuration, tasks or logs. Run du -xh -d 3 / on pve1 to see what uses the "
+        "If its space runs out, backups to these storages fail, and the node cannot "
+        "write its configuration, tasks or logs. Run du -xh -d 3 / on pve1 to see what uses the "
         "space."
     )
     assert result.data["attention"] == [f"WARNING: {text} {effect}"]

@@ -257,7 +257,8 @@ def test_two_nights_that_each_exceed_the_free_space_are_a_warning(replay, call):
         "disk. Its usage grew 66.0 GiB in the last 2 days. It has only 6.7 GiB free, and will be "
         "full within a day if that continues."
     )
-    assert "the node will be unable to write its configuration" in problem
+    assert "If its space runs out" in problem
+    assert "the node cannot write its configuration" in problem
 
 
 @pytest.mark.parametrize("step", STEPS)

@@ -26,7 +26,7 @@ def test_a_start_warns_of_a_full_storage_under_a_bind_mount():
     machine = Machine(vm_id=1, node="pve1", type="lxc", status="stopped")
     reader = build_reader(machine, STORAGE | {"maxdisk": 100, "disk": 95}, mp0="/var/lib/vz/a")
     (warning,) = explain_full_storages(reader, machine)
-    assert warning.startswith('Storage "local" is 95% full. Writes to the bind mounts')
+    assert warning.startswith('Storage "local" is 95% full. If its space runs out, writes to the')
 
 
 @pytest.mark.parametrize(

@@ -61,8 +61,8 @@ def _describe_problem(pool: ThinPool, storages: NodeStorages) -> str:
             "as lvmthin(7) describes, before you add space."
         )
     return (
-        f"The metadata of thin pool {label} is {metadata} full. When the metadata runs out, the "
-        f"pool will become read-only, and writes to {target} will fail. If vgs shows free space, "
+        f"The metadata of thin pool {label} is {metadata} full. If the metadata runs out, the "
+        f"pool becomes read-only, and writes to {target} fail. If vgs shows free space, "
         f"enlarge the metadata with lvextend --poolmetadatasize. {MOVE_ADVICE}"
     )
 

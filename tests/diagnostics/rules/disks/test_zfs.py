@@ -49,9 +49,9 @@ def test_a_pool_that_snapshots_fill_is_reported_without_a_guess_at_the_cause(lis
     (problem,) = list_problems("full-by-snapshots", **call)
     assert problem == (
         'WARNING: ZFS pool "rpool" on pve is 93% full. It holds storages "local", "local-zfs". '
-        "ZFS refuses writes before a pool reaches 100%. When its space runs out, backups to "
-        'storage "local" will fail; containers, sparse disks and new snapshots will have no room '
-        "(reserved disks can still write); and the node will be unable to write its configuration, "
+        "ZFS refuses writes before a pool reaches 100%. If its space runs out, backups to "
+        'storage "local" fail; containers, sparse disks and new snapshots have no room '
+        "(reserved disks can still write); and the node cannot write its configuration, "
         "tasks or logs. "
         "Run zfs list -o space on pve to see what uses the space."
     )
@@ -62,7 +62,8 @@ def test_a_pool_and_the_storage_that_fills_it_give_one_warning(list_problems, ca
     (problem,) = list_problems("full-by-data", **call)
     assert problem.startswith('WARNING: ZFS pool "rpool" on pve is 93% full.')
     assert 'Storage "local" on pve is 97% full' in problem
-    assert 'backups to storage "local" will fail; containers, sparse disks' in problem
+    assert "If its space runs out" in problem
+    assert 'backups to storage "local" fail; containers, sparse disks' in problem
     assert "Largest disks" not in problem
 
 
@@ -87,7 +88,8 @@ def test_a_machine_on_another_pool_gets_no_warning(list_problems, state, name):
 
 def test_a_full_root_pool_also_concerns_a_machine_on_another_pool(list_problems):
     (problem,) = list_problems("full-by-data", name="101")
-    assert "the node will be unable to write its configuration" in problem
+    assert "If its space runs out" in problem
+    assert "the node cannot write its configuration" in problem
 
 
 @pytest.mark.parametrize("call", [*CALLS_ABOUT_THE_HOST, {"name": "202"}], ids=str)
@@ -174,7 +176,7 @@ def test_equal_free_space_decides_the_pool_of_the_default_storage(list_problems)
     on_tank = set_space("local", GIB, GIB), set_space("tank", GIB, GIB)
     (problem,) = list_problems("healthy", allocate("tank", 93), *on_tank)
     assert 'It holds storages "backup", "local", "tank".' in problem
-    assert "the node will be unable" not in problem
+    assert "the node cannot write" not in problem
 
 
 def test_a_directory_with_more_free_space_than_a_pool_is_not_on_that_pool(list_problems):
@@ -193,8 +195,8 @@ def test_a_full_directory_on_another_disk_keeps_its_own_warning(list_problems):
 def test_a_pool_that_thick_disks_fill_keeps_the_warning_of_its_storage(list_problems, call):
     (problem,) = list_problems("full-by-reservations", **call)
     assert problem.startswith('WARNING: Storage "tank" on pve is 95% full')
-    assert 'It shares its free space with storage "backup". When its space runs out' in problem
-    assert "will have no room (reserved disks can still write). Largest disks" in problem
+    assert 'It shares its free space with storage "backup". If its space runs out' in problem
+    assert "have no room (reserved disks can still write). Largest disks" in problem
 
 
 @pytest.mark.parametrize("call", [*CALLS_ABOUT_THE_HOST, {"name": "201"}], ids=str)
@@ -254,10 +256,9 @@ def test_a_full_storage_is_reported_without_the_list_of_pools(list_problems, sta
 
 def test_the_disks_of_a_storage_that_only_shares_the_space_are_not_blamed(list_problems):
     (problem,) = list_problems("full-by-data", lose(POOLS))
-    assert (
-        'It shares its free space with storage "local-zfs" and the root disk. When its' in problem
-    )
-    assert "backups to it will fail" in problem
+    assert 'It shares its free space with storage "local-zfs" and the root disk. If its' in problem
+    assert "If its space runs out" in problem
+    assert "backups to it fail" in problem
     assert "Largest disks" not in problem
 
 
@@ -380,5 +381,5 @@ def test_a_full_pool_without_a_zfs_storage_may_concern_a_directory(list_problems
 
 def test_a_dataset_at_its_quota_does_not_hide_what_a_full_pool_will_do(list_problems):
     (problem,) = list_problems("healthy", allocate("tank", 93), set_space("backup", GIB, 0))
-    assert "When its space runs out, containers, sparse disks" in problem
+    assert "If its space runs out, containers, sparse disks" in problem
     assert '"backup" on pve is 100% full. Its space has run out, so backups to it fail' in problem

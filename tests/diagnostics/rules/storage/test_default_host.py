@@ -257,7 +257,8 @@ def test_the_node_can_still_write_to_the_reserve_of_its_root_disk(list_problems,
     used = ROOT_SIZE - free
     (problem,) = list_problems("root-full", set_root_disk(used), set_storage("local", used=used))
     assert problem.startswith(severity)
-    assert "the node will be unable to write" in problem
+    assert "If its space runs out" in problem
+    assert "the node cannot write" in problem
 
 
 @pytest.mark.parametrize("call", [*HOST_CALLS, {"name": "200"}], ids=str)
@@ -274,8 +275,8 @@ def test_a_full_thin_pool_is_critical(list_problems, call):
 @pytest.mark.parametrize(
     ("type_", "free", "severity", "effect"),
     [
-        ("lvmthin", 10 * MIB, "WARNING", "runs out, writes to guest disks on it will fail"),
-        ("dir", 4 * GIB, "WARNING", "runs out, writes to guest disks on it will fail"),
+        ("lvmthin", 10 * MIB, "WARNING", "runs out, writes to guest disks on it fail"),
+        ("dir", 4 * GIB, "WARNING", "runs out, writes to guest disks on it fail"),
         ("dir", 16 * MIB, "CRITICAL", "has run out, so writes to guest disks on it fail"),
         ("zfspool", 0, "CRITICAL", "snapshots have no room (reserved disks can still write)"),
         ("rbd", 0, "CRITICAL", "guests' writes hang"),
@@ -313,7 +314,7 @@ def test_a_thin_pool_that_needs_a_check_is_critical(list_problems, call):
 def test_nearly_full_metadata_says_what_will_happen(list_problems):
     (problem,) = list_problems("thin-metadata-full", set_pool(lv_state="a"))
     assert problem.startswith('WARNING: The metadata of thin pool "pve/data" on pve is 97% full.')
-    assert "will become read-only" in problem
+    assert "becomes read-only" in problem
 
 
 def test_a_full_pool_that_has_failed_is_to_be_repaired_first(list_problems):
@@ -413,7 +414,7 @@ def test_a_failed_pool_does_not_concern_nfs_even_if_the_configuration_is_lost(li
 def test_a_storage_with_5_percent_available_has_not_run_out(list_problems, type_, unit):
     sizes = {"used": 95 * unit, "total": 100 * unit, "avail": 5 * unit}
     (problem,) = list_problems("healthy", set_storage("usb", type=type_, **sizes))
-    assert "When its space runs out" in problem
+    assert "If its space runs out" in problem
 
 
 def test_an_nfs_export_of_the_root_disk_is_not_an_unmounted_disk(list_problems):

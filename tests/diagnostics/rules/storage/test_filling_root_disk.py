@@ -16,7 +16,7 @@ from tests.support.storage_series import (
 from tests.support.tasks import DAY
 
 WEEKLY_STEPS = "51.0 GiB in the last 21 days, in steps."
-ROOT_EFFECT = "the node will be unable to write its configuration"
+ROOT_EFFECT = "the node cannot write its configuration"
 
 
 def set_root_disk(used, total):
@@ -43,8 +43,8 @@ def test_weekly_backups_to_local_fill_the_root_disk_in_steps(monkeypatch, step, 
     assert problem == (
         'WARNING: Storage "local" on pve is 84% full. It shares its file system with the root '
         f"disk. Its usage grew {WEEKLY_STEPS} It will be full in about 1 day if that continues, or "
-        "sooner during a backup. When its space runs "
-        f"out, backups to it will fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
+        "sooner during a backup. If its space runs "
+        f"out, backups to it fail, and {ROOT_EFFECT}, tasks or logs. Run du -xh -d 3 / on pve "
         "to see what uses the space."
     )
 

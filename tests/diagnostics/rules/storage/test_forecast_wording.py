@@ -47,7 +47,7 @@ def test_steady_growth_has_its_measurement_in_both_forms(replay, step):
     assert growth["assumed_per_day"] == pytest.approx(29 * GIB)
     (problem,) = list_space_problems(answer)
     assert f"Its usage grew {growth['amount'] / GIB:.1f} GiB in the last " in problem
-    assert "It will be full in about 4 days if that continues. When" in problem
+    assert "It will be full in about 4 days if that continues. If its space" in problem
     assert re.search(
         r"130\.0 GiB free, usage grew [\d.]+ GiB in the last [^;]+; full in about 4 days if that "
         "continues; for ",

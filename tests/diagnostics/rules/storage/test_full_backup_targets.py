@@ -109,8 +109,8 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
 
 FAILURE_ON_LOCAL = [add_job(storage="local"), back_up(error=FULL_TARGET, storage="local")]
 ROOT_DISK_WARNING = (
-    "The node's root disk shares its space with {}. When its space runs out, the node will be "
-    "unable to write its configuration, tasks or logs."
+    "The node's root disk shares its space with {}. If its space runs out, the node cannot "
+    "write its configuration, tasks or logs."
 )
 
 
@@ -241,7 +241,7 @@ def test_a_failure_without_a_later_good_backup_withholds_the_date_after_its_warn
 )
 def test_the_overview_has_no_distant_date_after_a_backup_did_not_fit(run, state):
     answer, _ = run(*state, *set_usage(920, 0.8), tool="list_infrastructure")
-    assert 'Storage "usb" on pve is 92% full. When its space runs out' in answer.text
+    assert 'Storage "usb" on pve is 92% full. If its space runs out' in answer.text
 
 
 def test_the_overview_has_the_distant_date_again_after_a_good_backup(run):
@@ -329,7 +329,7 @@ def test_the_finding_of_a_zfs_pool_has_the_failure(run):
 def test_a_storage_that_has_run_out_keeps_its_finding(run):
     usage = set_usage(1000)
     answer, _ = run(*NIGHTLY, *usage)
-    assert "backups to it fail" in answer.text
+    assert "has run out, so backups to it fail" in answer.text
     assert answer.text == run(*usage)[0].text
 
 

@@ -200,8 +200,8 @@ def test_list_storage_names_the_largest_machines_on_a_storage_that_is_filling_up
         set_vm_disks("qemu/100", "fast"),
     )
     forecast = (
-        "will be full in about 15 days if that continues. When its space runs out, writes to "
-        "guest disks on it will fail (VMs pause, and containers can become read-only)."
+        "will be full in about 15 days if that continues. If its space runs out, writes to "
+        "guest disks on it fail (VMs pause, and containers can become read-only)."
     )
     largest = "Largest disks by configured size, added up per machine: VM 100 (web) 32.0 GiB."
     assert f"{forecast} {largest}" in text
