@@ -70,9 +70,8 @@ DETAILS_HINT = (
     f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} machines at a time"
 )
 NEVER_SEEN = (
-    "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict: the "
-    "checks cannot detect every kind (list_machines with details=true looks for more kinds of "
-    "conflict)"
+    "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict "
+    "(list_machines with details=true checks more addresses)"
 )
 ITEMS_NEVER_CHECKED = [
     "disk usage of containers' mount points",

@@ -364,7 +364,6 @@ def test_the_overview_names_what_it_does_not_check_inside_guests(ask):
     not_seen = ask().data["not_seen"]
     assert "disk usage of containers' mount points" in not_seen
     assert (
-        "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict: "
-        "the checks cannot detect every kind (list_machines with details=true looks for more kinds "
-        "of conflict)"
+        "VMs' own ZFS pools and network shares, and some kinds of VM freeze and address conflict "
+        "(list_machines with details=true checks more addresses)"
     ) in not_seen
