@@ -153,7 +153,7 @@ class AgentQueue:
         if query.vm_id not in locks:
             raise LockUnknownError(FAILED_REQUEST)
         if (lock := locks[query.vm_id]) in QUIESCING_LOCKS:
-            reason = f"a {lock} can freeze the guest, {NOT_REQUESTED} while it is locked"
+            reason = f"a {lock} can pause the guest's writes, {NOT_REQUESTED} while it is locked"
             raise MayBeQuiescedError(reason)
         return query.fetch()
 

@@ -15,8 +15,8 @@ from tests.support.transcripts import run_scenario
 JOB = {"id": "100-0", "guest": 100, "target": "pve2"}
 STATUS = "/nodes/pve1/replication"
 IDLE = JOB | {"last_sync": NOW - 300, "last_try": NOW - 300, "next_sync": NOW + 600}
-NEAR = "a replication that is running or due can freeze the guest"
-UNKNOWN = "replication can freeze a guest, and its status is unknown"
+NEAR = "a replication that is running or due can pause the guest's writes"
+UNKNOWN = "replication can pause the guest's writes, and its status is unknown"
 NO_QUORUM = [{"type": "quorum", "quorate": 0}]
 
 STATES = {  # the overrides, and the reason for not asking

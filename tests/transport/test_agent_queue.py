@@ -32,7 +32,7 @@ from tests.support.replay import Replay, load_recording
 from tests.support.running_vms import VM_LIST, run_only_vms, silence_agents
 from tests.support.scenarios import NOW, healthy_recording
 
-LOCKED = "a backup can freeze the guest, so its addresses and disk usage are not requested"
+LOCKED = "a backup can pause the guest's writes, so its addresses and disk usage are not requested"
 ADDRESSES = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
 FILE_SYSTEMS = "/nodes/pve1/qemu/100/agent/get-fsinfo"
 NAS = {"storage": "share", "type": "nfs", "server": "10.9.9.9", "content": "images"}

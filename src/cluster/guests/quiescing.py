@@ -24,9 +24,10 @@ from .replication_jobs import REPLICATION_JOBS, REPLICATION_STATUS, ReplicationJ
 SYNC_MARGIN = 35  # seconds; a call can send a query for 25 s, and the agent can respond late
 # The parser gives this endpoint a key of its own, for a call that has a cached status already.
 LIVE_REPLICATION_STATUS = replace(REPLICATION_STATUS, cache_ttl=0, parse=parse_rows)
-SYNC_IS_NEAR = f"a replication that is running or due can freeze the guest, {NOT_REQUESTED} now"
-CLONE_IS_RUNNING = f"a clone can freeze the guest, {NOT_REQUESTED} while that task is running"
-SYNC_IS_UNKNOWN = f"replication can freeze a guest, and its status is unknown, {NOT_REQUESTED}"
+PAUSES_WRITES = "can pause the guest's writes"
+SYNC_IS_NEAR = f"a replication that is running or due {PAUSES_WRITES}, {NOT_REQUESTED} now"
+CLONE_IS_RUNNING = f"a clone {PAUSES_WRITES}, {NOT_REQUESTED} while that task is running"
+SYNC_IS_UNKNOWN = f"replication {PAUSES_WRITES}, and its status is unknown, {NOT_REQUESTED}"
 
 
 def fetch_quiescing_risks(

@@ -36,7 +36,7 @@ from ..guests.volumes import DeviceKind
 HOST_AND_PORT = re.compile(r"(\[.+\]|[^:]+):\d+")
 NO_ADDRESS = "guest IP addresses are unknown"
 MAY_BE_QUIESCED = (
-    "addresses are not requested while a backup, snapshot or replication may freeze a VM"
+    "addresses are not requested while a backup, snapshot or replication may pause a VM's writes"
 )
 
 

@@ -23,7 +23,7 @@ QEMU_STATE_TEXTS = {
         "a forced stop and a start."
     ),
     "io-error": (
-        "QEMU froze the guest because its storage is full or has failed. Free up space or repair "
+        "QEMU paused the guest because its storage is full or has failed. Free up space or repair "
         "the storage, then run qm resume with the VM's ID on its node. A reboot will not help, and "
         "stopping or resetting the VM loses its unwritten data."
     ),

@@ -18,8 +18,8 @@ def test_a_vm_that_may_be_frozen_is_named_but_not_asked(monkeypatch, lock, call)
     is_asked = any("/100/agent/" in request.path for request in cluster.exchanges)
     assert is_asked is (lock == "migrate")
     note = (
-        f"No IP address is known for VM 100 (web): a {lock} can freeze the guest, so its addresses "
-        "and disk usage are not requested while it is locked."
+        f"No IP address is known for VM 100 (web): a {lock} can pause the guest's writes, so its "
+        "addresses and disk usage are not requested while it is locked."
     )
     assert (note in notes) is not is_asked
     about_agents = [note for note in notes if "agent" in note]

@@ -284,7 +284,7 @@ NO_CLAIM = (
     r"^Otherwise a guest can run twice and corrupt its shared disks$",
     r"not requested, because the request could hang$",
     r"its addresses and disk usage are not requested while it is locked$",
-    r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU froze.*|its support ended|be restored",
+    r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU paused.*|its support ended|be restored",
     r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
     r"as after a crash, reset or power failure",
     r"as after (?:a crash, a power failure or )?a lost network$",

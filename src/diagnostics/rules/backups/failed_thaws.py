@@ -1,9 +1,9 @@
-"""Report the VMs whose last backup had a failed thaw command, or found the guest frozen.
+"""Report the VMs whose last backup had a failed thaw command, or found the guest's writes blocked.
 
-Windows can thaw by itself, so a failed command does not prove that a guest is frozen.
+Windows can thaw by itself, so a failed command does not prove that writes are blocked.
 
 This uses only the logs that the call reads anyway, which are mainly those of the latest backups.
-A frozen VM can therefore lose its finding after two more backups that cannot reach its agent.
+A blocked VM can therefore lose its finding after two more backups that cannot reach its agent.
 """
 
 from collections.abc import Iterator
@@ -53,14 +53,14 @@ def check_failed_thaws(context: RuleContext, record: BackupRecord) -> Iterator[F
     groups = group_by(unconfirmed, lambda pair: normalize_error(pair[1].thaw_error, pair[0].vm_id))
     for group in groups.values():
         text = (
-            f"{_explain_failures(context.reader, group)} They may still be frozen, so check that "
-            f"{inflect(group, 'the', 'each')} guest responds."
+            f"{_explain_failures(context.reader, group)} Writes may still be blocked, so check "
+            f"that {inflect(group, 'the', 'each')} guest responds."
         )
         yield Finding(Severity.NOTICE, text)
 
 
 def _find_last_chance_to_thaw(record: BackupRecord, vm: Machine) -> BackupResult:
-    """A backup that gets no answer from the guest agent leaves a frozen VM frozen."""
+    """A backup that gets no answer from the guest agent leaves the VM's writes blocked."""
     results = record.list_results(vm)
     return next((result for result in results if not result.was_agent_silent), NO_BACKUP)
 
@@ -87,12 +87,12 @@ def _explain_failures(reader: ClusterReader, group: list[tuple[Machine, BackupRe
     if error := group[0][1].thaw_error:
         problem = f"got an error from the command to thaw the file systems: {quote(error)}"
     else:
-        problem = "found the file systems already frozen, and did not thaw them"
+        problem = "found that writes were already blocked, and did not thaw the file systems"
     return f"The backup of {names} {when} {problem}."
 
 
 def _has_booted_since(history: TaskHistory, machine: Machine, time: float) -> bool:
-    """The uptime cannot tell: a migration resets it, and leaves the guest frozen."""
+    """The uptime cannot tell: a migration resets it, and leaves the guest's writes blocked."""
     lifetime = get_lifetime(history, machine)
     return any(
         task.type in ("qmstart", "qmreset") and task.succeeded and task.start_time > time

@@ -36,7 +36,7 @@ class Obstacle(StrEnum):
     FORBIDDEN = "the token may not query the guest agent"
     FORBIDDEN_ON_VERSION_8 = NEEDS_VM_MONITOR
     MAY_BE_QUIESCED = (
-        "not requested, because a backup, snapshot, clone or replication may freeze the guest"
+        "not requested, because a backup, snapshot, clone or replication may pause guest writes"
     )
     FAILED_REQUEST = agent_queue.FAILED_REQUEST
     SILENT_IN_BACKUP = "not requested, because the guest agent was silent during the last backup"

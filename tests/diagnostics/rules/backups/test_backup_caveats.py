@@ -132,7 +132,7 @@ def test_a_failed_thaw_is_a_notice_and_no_clean_run(call, error):
     (notice,) = overview.data["attention"]
     assert notice.startswith("NOTICE: The backup of VM 100 (db) ")
     assert "got an error from the command to thaw the file systems" in notice
-    assert f'"{error}". They may still be frozen, so check that the guest responds.' in notice
+    assert f'"{error}". Writes may still be blocked, so check that the guest responds.' in notice
     (line,) = (line for line in overview.data["done"] if "pve1" in line)
     assert line.endswith("; at least one thaw command failed.")
     assert notice in call(*state, tool="list_machines", name="100").text
@@ -178,7 +178,7 @@ def test_a_live_migration_does_not_thaw_the_vm(call):
     migration = start | {"upid": "UPID:pve2:1:qmigrate:100:", "type": "qmigrate", "node": "pve2"}
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, add_task(start, [])
     assert "frozen" not in call(*state).text.replace(NEVER_SEEN, "")
-    assert "may still be frozen" in call(*state, add_task(migration, [])).text
+    assert "may still be blocked" in call(*state, add_task(migration, [])).text
 
 
 @pytest.mark.parametrize("nights", [1, 9])
@@ -188,7 +188,7 @@ def test_the_notice_stays_while_backups_find_the_vm_frozen(call, nights):
     later = [add_backup_with_lines(line, start=LAST_NIGHT - n * DAY) for n in range(nights)]
     state = NIGHTLY_JOB, PVE2_BACKUP, failure, *later
     (notice,) = call(*state).data["attention"]
-    assert "already frozen, and did not thaw them. They may still be frozen" in notice
+    assert "already blocked, and did not thaw the file systems. Writes may still be" in notice
     assert not call(*state, add_task(RESET, [])).data["attention"]
 
 
@@ -208,7 +208,7 @@ REFUSED_THAW = "Agent error: Command guest-fsfreeze-thaw has been disabled"
 def test_an_agent_that_refuses_both_commands_has_frozen_nothing(call, freeze, thaw, may_be_frozen):
     lines = *format_agent_error("fs-freeze", freeze), *format_agent_error("fs-thaw", thaw)
     answer = call(NIGHTLY_JOB, add_backup_with_lines(*lines), PVE2_BACKUP)
-    assert ("may still be frozen" in answer.text) is may_be_frozen
+    assert ("may still be blocked" in answer.text) is may_be_frozen
 
 
 KEEP_FOUR = {"prune-backups": {"keep-last": 4}}

@@ -327,7 +327,7 @@ def test_a_vm_that_may_be_frozen_is_not_asked(list_machines, list_requests):
     (line,) = list_other_gaps(list_machines(locked, node="pve1"))
     assert line == (
         'whether storage "media" is served by VM 100 (web): addresses are not requested while a '
-        "backup, snapshot or replication may freeze a VM"
+        "backup, snapshot or replication may pause a VM's writes"
     )
 
 
