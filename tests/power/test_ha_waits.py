@@ -81,6 +81,13 @@ def test_a_forced_stop_in_state_error_gets_the_kill_and_no_promise(proxmox):
     assert KILL_CONTAINER in message
 
 
+def test_a_shutdown_in_state_error_gets_no_command_that_kills_the_guest(proxmox):
+    hand_to_ha(proxmox, add_guest(proxmox, "lxc", ha="error"), "shutdown")
+    message = act("shutdown").message
+    assert "HA then tries to shut it down" in message
+    assert "kill" not in message
+
+
 def test_a_disabled_guest_that_went_off_is_not_said_to_be_forced_off(proxmox):
     path = add_guest(proxmox, ha="stopped")
     hand_to_ha(proxmox, path, "stop")
