@@ -1,6 +1,6 @@
-"""Test that the thread pool keeps neither idle threads nor those that failed to start."""
+"""Test that the thread pool starts the threads that it needs, and keeps no idle or failed ones."""
 
-from threading import Thread, current_thread
+from threading import Condition, Thread, current_thread
 from unittest.mock import Mock, patch
 
 import pytest
@@ -28,3 +28,23 @@ def test_a_thread_that_cannot_start_leaves_neither_a_count_nor_its_job():
     assert start.called
     assert result.result(HANG_TIMEOUT) == "done"
     assert not refused_job.called
+
+
+def test_the_second_of_two_jobs_for_one_idle_thread_gets_a_new_thread(monkeypatch):
+    """No thread starts. The test runs the worker, and submits the jobs before that can wake up."""
+    arriving = [Mock(), Mock()]
+
+    class ConditionWithArrivals(Condition):
+        def wait(self, timeout=None):
+            while arriving:
+                pool.submit(arriving.pop())
+
+    new_thread = Mock()
+    monkeypatch.setattr("src.transport.workers.Thread", new_thread)
+    monkeypatch.setattr("src.transport.workers.Condition", ConditionWithArrivals)
+    pool = WorkerPool(3, idle_timeout=0)
+    pool.submit(Mock())
+    work = new_thread.call_args.kwargs["target"]
+    new_thread.reset_mock()
+    work()
+    assert new_thread.return_value.start.call_count == 1
