@@ -124,8 +124,8 @@ def test_after_a_clean_up_only_the_peak_is_said_to_have_grown(replay, step):
     assert find_storage(answer, "local-lvm")["growth"]["is_of_peaks"]
 
 
-def fill_by_new_job(step):
-    return fill("usb", 196, lambda age: 117 - 39 * min(count_nights(age), 3), step)
+def fill_by_new_job(step, name="usb"):
+    return fill(name, 196, lambda age: 117 - 39 * min(count_nights(age), 3), step)
 
 
 @pytest.mark.parametrize("tool", ["list_storage", "list_infrastructure"])
@@ -163,6 +163,16 @@ def test_pruning_is_mentioned_only_if_a_job_may_write_to_the_storage(replay, ste
     assert "It will be full in about " in problem
     assert "Run du in the storage's directory" in problem
     assert ("pruning" in problem) is (jobs in A_JOB_MAY_WRITE_THERE)
+
+
+@pytest.mark.parametrize("target", ["local", "usb"])
+def test_a_job_may_fill_any_storage_on_its_file_system(replay, step, target):
+    state = [change_job(storage=target)]
+    for name in ("local", "usb"):
+        state += *fill_by_new_job(step, name), set_storage(name, content="backup,iso")
+    (problem,) = list_space_problems(replay(*state))
+    assert "its file system with" in problem
+    assert "pruning may end its growth" in problem
 
 
 @pytest.mark.parametrize("content", ["backup,images", "iso"])
