@@ -649,6 +649,17 @@ def test_a_node_without_corosync_is_neither_used_nor_said_to_be_in_another_clust
     assert other_node.posts == []
 
 
+def test_the_step_for_a_url_that_is_not_confirmed_has_its_condition(
+    cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
+) -> None:
+    assert two_urls.get_version()
+    for fake in (cluster, other_node):
+        fake.rows |= NO_COROSYNC
+        set_membership(fake, "", "pve3")
+    with pytest.raises(ProxmoxError, match=r"If \S+ belongs to another cluster or host, list only"):
+        two_urls.get_version()
+
+
 def test_a_token_without_sys_audit_tells_clusters_apart_by_their_nodes(
     cluster: Cluster, other_node: Cluster, two_urls: ProxmoxClient
 ) -> None:
