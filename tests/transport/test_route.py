@@ -66,6 +66,12 @@ def test_a_node_without_corosync_is_recognised_by_its_name(node: str, is_member:
     assert route.accept(SECOND_URL, Membership(None, False, {node})) is is_member
 
 
+def test_two_nodes_without_corosync_are_not_taken_for_one_cluster() -> None:
+    route = Route(URLS)
+    assert route.accept(FIRST_URL, Membership(None, False, {"pve1"}))
+    assert not route.accept(SECOND_URL, Membership(None, False, {"pve2"}))
+
+
 def test_a_cluster_that_was_first_seen_without_corosync_is_later_known_by_its_name() -> None:
     route = Route(URLS)
     assert route.accept(FIRST_URL, Membership(None, False, {"pve1"}))
