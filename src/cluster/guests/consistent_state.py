@@ -8,9 +8,12 @@ or is running after a stop. An outdated status is read again, and is unknown wit
 A state is *unexplained* if it looks like a crash or a stale lock. An action between two responses
 can cause that, so the tasks are read again, and so is the status just after a task.
 
-Only guests whose list the call has requested can be outdated. A report whose age cannot be read
-counts as five minutes old, so without Sys.Audit, a VM that froze just after its start is unknown if
-its status hangs.
+Known limits:
+
+- Only guests whose list the call has requested can be outdated.
+- A report whose age cannot be read counts as five minutes old. Without Sys.Audit, a VM that froze
+  just after its start is therefore unknown if its status hangs.
+- After a wait for a hung node, every status has only the reader's grace of one second.
 """
 
 from collections.abc import Collection
@@ -22,7 +25,7 @@ from ...text.times import MINUTE
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.errors import is_unanswered
 from ...transport.pvestatd import REPORT_INTERVAL, REPORT_LIFETIME
-from ...transport.reader import ClusterReader
+from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ...transport.values import parse_int
 from ..history.running_tasks import MAX_STATUS_AGE, probe_runs_only_for_backup
 from ..history.runs import Ending, fetch_runs
@@ -50,6 +53,9 @@ STATUS_AFTER_TASK = {
     **dict.fromkeys(TYPES_LEAVING_MACHINE_STOPPED, "stopped"),
     "qmpause": "paused",
 }
+# For each node. A guest should not wait behind a hung one, but hundreds of requests at once would
+# hold up logins and power actions.
+MAX_UNTHROTTLED_STATUSES = 10
 
 
 def fetch_machines_and_history(
@@ -65,6 +71,9 @@ def fetch_machines_and_history(
     Only the examined machines are checked for an unexplained state. An excluded machine costs no
     request, so it is unknown if its status is outdated.
     """
+    # The check for a crash needs these nodes' boot times. The waits for hung nodes must not add up.
+    suspects = (m for m in machines if m.vm_id in examined_ids and _may_have_crashed(m))
+    reader.prefetch(OPTIONAL_NODE_STATUS, nodes={m.node for m in suspects}.intersection(nodes))
     history = fetch_history(reader, nodes, horizon)
     result = fetch_machines_with_tasks(reader, machines, history)
     if any(_probe_doubtful(history, m) for m in result if m.vm_id in examined_ids):
@@ -79,7 +88,7 @@ def _probe_doubtful(history: TaskHistory, machine: Machine) -> bool:
     return (
         _probe_unexplained(history, machine)
         or _probe_stopped_without_runs(history, machine)
-        or _probe_outdated(history, machine)
+        or probe_outdated(history, machine)
     )
 
 
@@ -94,7 +103,7 @@ def _correct_statuses(
     excluded_ids: Collection[int],
 ) -> list[Machine]:
     """Read each status again that is outdated, or unexplained just after a task."""
-    outdated_ids = {machine.vm_id for machine in machines if _probe_outdated(history, machine)}
+    outdated_ids = {machine.vm_id for machine in machines if probe_outdated(history, machine)}
     wanted_ids = outdated_ids.difference(excluded_ids)
     asked = {}
     for machine in machines:
@@ -127,10 +136,14 @@ def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
         return False
     if machine.lock_without_task or machine.is_halted:
         return True
-    if not history.indexes or (machine.uptime or 0) > MINUTE:
+    if not (history.indexes and _may_have_crashed(machine)):
         return False
     runs = fetch_runs(history, machine)[-2 if machine.runs else -1 :]
     return any(run.ending in (Ending.NO_TASK, Ending.RESTARTED) for run in runs)
+
+
+def _may_have_crashed(machine: Machine) -> bool:
+    return (machine.uptime or 0) <= MINUTE
 
 
 def _probe_stopped_without_runs(history: TaskHistory, machine: Machine) -> bool:
@@ -148,17 +161,21 @@ def _find_node_of_recent_task(history: TaskHistory, machine: Machine) -> str:
     return next((task.node for task in reversed(tasks) if task.end_time > recently), "")
 
 
-def _probe_outdated(history: TaskHistory, machine: Machine) -> bool:
+def probe_outdated(history: TaskHistory, machine: Machine) -> bool:
+    """Whether a task contradicts a status from `fetch_machines`, and no response settles that."""
     reader = history.reader
     task = _find_last_change(history, machine)
     if not task or machine.status in ("unknown", STATUS_AFTER_TASK[task.type]):
         return False
     if not (guest_list := find_guest_list(reader, machine)):
         return False
-    if machine.live and reader.get_cache_age(guest_list, machine.node) is None:
+    if machine.live:
         runs_after_stop = machine.status == "running" and STATUS_AFTER_TASK[task.type] == "stopped"
-        if machine.status == "stopped" or runs_after_stop:
+        reused_list_age = reader.get_cache_age(guest_list, machine.node)
+        if reused_list_age is None and (machine.status == "stopped" or runs_after_stop):
             return False
+        if reused_list_age and task.end_time >= reader.now - reused_list_age:
+            return True  # the status rests on that list, however new the report is
     return not _probe_report_newer(reader, task)
 
 
@@ -205,23 +222,33 @@ def _fetch_statuses(reader: ClusterReader, machines: list[Machine]) -> Statuses:
 
     A node that has not listed its machines may hang, so one request tests it first.
     """
-    asked = [machine for machine in machines if machine.live]
-    unlisted = group_by((m for m in machines if not m.live), lambda machine: machine.node).values()
-    reader.prefetch(*map(_build_status_endpoint, asked + [group[0] for group in unlisted]))
+    endpoints = _build_status_endpoints(machines)
+    asked_ids = [machine.vm_id for machine in machines if machine.live]
+    unlisted = group_by((m for m in machines if not m.live), lambda machine: machine.node)
+    groups = [[machine.vm_id for machine in group] for group in unlisted.values()]
+    reader.prefetch(*(endpoints[vm_id] for vm_id in asked_ids + [ids[0] for ids in groups]))
     responses: Statuses = {}
-    for group in unlisted:
-        response = reader.fetch_unrecorded(_build_status_endpoint(group[0]))
+    for ids in groups:
+        response = reader.fetch_unrecorded(endpoints[ids[0]])
         if is_unanswered(response):
-            responses |= {machine.vm_id: response for machine in group}
+            responses |= dict.fromkeys(ids, response)
         else:
-            reader.prefetch(*map(_build_status_endpoint, group))
-            asked += group
-    return responses | {m.vm_id: reader.fetch_unrecorded(_build_status_endpoint(m)) for m in asked}
+            reader.prefetch(*(endpoints[vm_id] for vm_id in ids))
+            asked_ids += ids
+    return responses | {vm_id: reader.fetch_unrecorded(endpoints[vm_id]) for vm_id in asked_ids}
 
 
-def _build_status_endpoint(machine: Machine) -> Endpoint[GuestStatus]:
-    endpoint = build_live_status_endpoint(machine)
-    return endpoint if machine.live else replace(endpoint, timeout=DETAIL_TIMEOUT)
+def _build_status_endpoints(machines: list[Machine]) -> dict[int, Endpoint[GuestStatus]]:
+    endpoints = {}
+    for group in group_by(machines, lambda machine: machine.node).values():
+        for position, machine in enumerate(group):
+            endpoint = build_live_status_endpoint(machine)
+            endpoints[machine.vm_id] = replace(
+                endpoint,
+                timeout=endpoint.timeout if machine.live else DETAIL_TIMEOUT,
+                throttle_per_node=position >= MAX_UNTHROTTLED_STATUSES,
+            )
+    return endpoints
 
 
 def _apply_status(history: TaskHistory, machine: Machine, row: GuestStatus) -> Machine:

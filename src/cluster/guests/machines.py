@@ -19,7 +19,6 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import NODE_STATUS, PERMISSIONS, RESOURCES
 from ...transport.permissions import can_audit_all_guests
-from ...transport.pvestatd import REPORT_INTERVAL
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
 from ..history.boots import probe_booting
@@ -64,8 +63,8 @@ def fetch_machines(
         int(row["vmid"]): row for row in reader.fetch_list(RESOURCES) if row.get("type") in KINDS
     }
     lists = _fetch_overview_lists(reader, overview_nodes)
+    reader.prefetch(*GUEST_LIST_ENDPOINTS.values(), nodes=live_status_nodes)
     for kind, endpoint in GUEST_LIST_ENDPOINTS.items():
-        reader.prefetch(endpoint, nodes=live_status_nodes)
         lists |= {(kind, node): reader.fetch_list(endpoint, node) for node in live_status_nodes}
     live_rows: dict[int, GuestStatus] = {}
     for (kind, node), rows in lists.items():
@@ -91,7 +90,7 @@ def _fetch_overview_lists(
         for node in nodes:
             rows = reader.fetch_list(endpoint, node)
             age = reader.get_cache_age(endpoint, node)
-            if age is None or age <= reader.pvestatd.fetch_max_report_age(node) + REPORT_INTERVAL:
+            if age is None or age <= reader.pvestatd.fetch_max_report_age(node):
                 lists[kind, node] = rows
     return lists
 
@@ -109,9 +108,14 @@ def is_node_silent(reader: ClusterReader, machine: Machine) -> bool:
 
 
 def find_guest_list(reader: ClusterReader, machine: Machine) -> Endpoint[list[GuestStatus]] | None:
-    """Return the endpoint of a machine's guest list, if this call has requested it."""
-    endpoints = OVERVIEW_GUEST_LISTS[machine.type], GUEST_LIST_ENDPOINTS[machine.type]
-    return next((e for e in endpoints if reader.has_requested(e, machine.node)), None)
+    """Return the endpoint of a machine's guest list, if this call has requested it.
+
+    The overview requests both kinds of list from a node without a report, and uses the uncached.
+    """
+    endpoint = OVERVIEW_GUEST_LISTS[machine.type]
+    if not (machine.node in reader.reporting and reader.has_requested(endpoint, machine.node)):
+        endpoint = GUEST_LIST_ENDPOINTS[machine.type]
+    return endpoint if reader.has_requested(endpoint, machine.node) else None
 
 
 def probe_old_qemu_state(reader: ClusterReader, vm: Machine) -> bool:

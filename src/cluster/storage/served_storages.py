@@ -219,7 +219,7 @@ def fetch_running_users(
         if machine.status != "stopped"
         if machine.node in reader.online and is_configured_for(storage, machine.node)
     ]
-    configs = fetch_configs(reader, [machine for machine in candidates if machine.runs])
+    configs = fetch_configs(reader, [m for m in candidates if m.runs or m.live])
     names = fetch_dependent_storages(reader, storage)
     users = []
     for machine in candidates:

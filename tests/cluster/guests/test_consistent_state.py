@@ -17,6 +17,7 @@ from tests.support.overrides import (
     set_row,
     set_storage,
 )
+from tests.support.request_queues import limit_request_queues
 from tests.support.scenarios import NOW, healthy_recording, put_under_ha
 from tests.support.tasks import DAY
 
@@ -74,9 +75,9 @@ def add_vms(vm_ids, reported, task_type, node="pve1", seconds=0):
         yield add_task(task_type, vm_id=vm_id, node=node)
 
 
-def hang_daemon(node):
-    for kind in ("qemu", "lxc"):
-        path = f"/nodes/{node}/{kind}"
+def hang_requests(node, names=("qemu", "lxc")):
+    for name in names:
+        path = f"/nodes/{node}/{name}"
         yield set_response(path, None, 596, "Connection timed out")
         yield delay_response(path, 30)
 
@@ -264,7 +265,7 @@ def test_a_late_list_from_before_a_stop_does_not_settle_that_a_vm_runs(start_clu
     assert "CRITICAL" not in str(list_problems(client))
 
 
-@pytest.mark.parametrize(("report_age", "is_stopped"), [(2, True), (15, False)])
+@pytest.mark.parametrize(("report_age", "is_stopped"), [(15, True), (25, False)])
 def test_a_late_list_counts_only_if_the_report_is_not_newer(start_cluster, report_age, is_stopped):
     state = add_task("qmstart", 5000), delay_response(VMS, 4)
     cluster = start_cluster(*state)
@@ -295,6 +296,7 @@ def test_a_list_that_an_unknown_status_shortens_to_ten_has_its_backups(start_clu
     assert "are unavailable" not in str(result.notes)
     assert any(machine.last_backup for machine in result.machines)
     assert len(cluster.requests_to(LIVE_STATUS)) == 1
+    assert len(cluster.requests_to("/cluster/tasks")) == 2
 
 
 def test_a_guests_row_can_be_one_round_older_than_its_nodes(start_cluster):
@@ -442,7 +444,7 @@ def test_one_unlisted_guest_per_node_is_asked_first(start_cluster):
     cluster = start_cluster(
         *add_vms(range(500, 505), "paused", "qmresume", seconds=4),
         *add_vms(range(600, 605), "paused", "qmresume", "pve2", seconds=4),
-        *add_vms(range(700, 705), "paused", "qmresume", "pve3"),
+        *add_vms(range(700, 705), "paused", "qmresume", "pve3", seconds=0.5),
         *(set_row("/nodes", "node", node, uptime=10**6) for node in NODES),  # as in the UPIDs
         *failed_lists,
     )
@@ -460,7 +462,7 @@ def test_reading_again_beside_a_hung_daemon_stays_within_the_calls_time(start_cl
         *(add_task("qmstart", 10, vm_id) for vm_id in stopped_ids),
         *add_vms([600], "paused", "qmresume", "pve2"),
         set_row("/nodes", "node", "pve2", uptime=10**6),
-        *hang_daemon("pve1"),
+        *hang_requests("pve1"),
     )
     result = new_client().get_all_machines(**filters)
     assert "20 unknown" in result.summary
@@ -507,3 +509,71 @@ def test_the_advice_on_a_reboot_ignores_the_unknown_guests_of_other_nodes(start_
     notes = str(new_client().get_all_machines(node="pve1").notes)
     assert "Rebooting pve1 stops" in notes
     assert "may be running (status unknown)" not in notes
+
+
+def test_hundreds_of_statuses_are_not_requested_at_once(start_cluster, monkeypatch):
+    cluster = start_cluster(*add_vms(range(500, 600), "io-error", "qmresume", seconds=0.05))
+    limit_request_queues(monkeypatch, cluster.clock)
+    assert {fetch_statuses()[vm_id] for vm_id in (500, 599)} == {"running"}
+    requests = list_status_requests(cluster)
+    assert sum(request.sent < requests[0].answered for request in requests) == 10 + 2
+
+
+def test_two_hung_nodes_leave_time_for_the_guest_of_a_third(start_cluster):
+    paths = "qemu", "lxc", "status", "tasks?source=all"
+    frozen = set_resource("qemu/100", status="io-error"), set_live_status("io-error")
+    hangs = *hang_requests("pve2", paths), *hang_requests("pve3", paths)
+    start_cluster(*frozen, add_task("qmresume"), *hangs)
+    assert "1 io-error" in new_client().get_all_machines(status="stopped").summary
+
+
+def test_a_late_list_from_before_a_stop_does_not_overrule_a_newer_report(start_cluster):
+    state = set_storage("local", "pve1", active=0), set_response(NODE_STATUS, None, 500)
+    cluster = start_cluster(*state, delay_response(VMS, 4))
+    client = new_client()
+    assert "CRITICAL" in str(list_problems(client))
+    cluster.clock.sleep(26 - cluster.clock.now)
+    stop = add_task("qmstop", -2, uptime=30 * DAY - 22)  # only its UPID dates the report
+    cluster.change_to(build_recording(*state, STOPPED, stop, set_live_status("stopped")))
+    assert "CRITICAL" not in str(list_problems(client))
+
+
+def test_the_list_of_a_node_without_a_report_is_current_in_each_overview(start_cluster):
+    expired = set_row("/nodes", "node", "pve1", status="unknown")
+    start_cluster(expired, STOPPED, add_task("qmstart", 5000), delay_response(VMS, 4))
+    client = new_client()
+    assert STOP_WARNING in str(list_problems(client))
+    assert STOP_WARNING in str(list_problems(client))
+
+
+def test_a_listed_guest_of_unknown_status_is_not_on_a_silent_node(start_cluster):
+    expired = set_row("/nodes", "node", "pve1", status="unknown")
+    start_cluster(expired, put_under_ha("qemu/100"), add_task("qmpause"))
+    assert fetch_statuses()[100] == "unknown"
+    assert "HA may move a guest to a node where it cannot start" in str(list_problems())
+
+
+def test_list_storage_waits_for_both_kinds_of_guest_list_at_once(start_cluster):
+    lists = (delay_response(f"/nodes/pve1/{kind}", 60) for kind in ("qemu", "lxc"))
+    cluster = start_cluster(set_storage("local", "pve1", active=0), *lists, report_age=0)
+    new_client().get_all_storage()
+    ((vms,), (containers,)) = cluster.requests_to(VMS), cluster.requests_to("/nodes/pve1/lxc")
+    assert vms.sent == containers.sent
+
+
+@pytest.mark.parametrize("filters", [{}, {"node": "pve1"}], ids=str)
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_guest_that_was_just_shut_down_has_no_address_conflict(
+    start_cluster, filters, is_stopped
+):
+    network = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0", "ipconfig0": "ip=10.0.0.5/24"}
+    config = network | {"ide2": "local:vm-101-cloudinit,media=cdrom"}
+    shutdown = [add_task("qmshutdown", 5, 300, node="pve2")] if is_stopped else []
+    start_cluster(
+        set_response(f"{VMS}/101/config", config),
+        set_response("/nodes/pve2/qemu/300/config?current=1", config),
+        set_response("/nodes/pve2/qemu", None, 500),
+        *shutdown,
+    )
+    notes = str(new_client().get_all_machines(name="101", **filters).notes)
+    assert ("VM 300 (db) on pve2 is running" in notes) is not is_stopped

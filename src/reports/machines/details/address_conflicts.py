@@ -32,6 +32,7 @@ from ....cluster.guests.config_search import (
     fetch_first_optional_configs,
     record_unchecked_guests,
 )
+from ....cluster.guests.consistent_state import probe_outdated
 from ....cluster.guests.machines import fetch_machines
 from ....cluster.guests.networks import parse_mac
 from ....diagnostics.rules.base import Finding, Severity
@@ -205,8 +206,12 @@ def _fetch_other_running_guests(
     machine with a MAC address, so only a static IP address justifies that.
     """
     guests = selection.all_machines
-    if any(_has_static_address(config) for _, config in stopped):
-        guests = fetch_machines(selection.reader, selection.reader.online)
+    if (node := selection.filters.node) and any(_has_static_address(c) for _, c in stopped):
+        guests = selection.filters.select_on_node(guests) + [
+            guest
+            for guest in fetch_machines(selection.reader, selection.reader.online)
+            if guest.node != node and not probe_outdated(selection.history, guest)
+        ]
     known_ids = {machine.vm_id for machine, _ in known}
     return [guest for guest in guests if guest.status == "running" and guest.vm_id not in known_ids]
 

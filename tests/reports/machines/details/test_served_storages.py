@@ -148,6 +148,12 @@ def test_a_static_address_stands_in_for_a_missing_agent(list_machines):
     assert FACT in list_machines(silence_guest_agent(100), config, node="pve1").text
 
 
+def test_a_user_whose_status_is_outdated_is_still_named(list_machines):
+    paused = add_task_at(NOW - START - 5, "qmpause", 300, node="pve2")
+    config = set_response("/nodes/pve2/qemu/300/config", {"scsi0": DISK})
+    assert FACT in list_machines(paused, config, name="100").text
+
+
 def test_a_paused_guest_is_still_the_server(list_machines):
     paused = set_machine("qemu/100", status="paused")
     assert SERVES in list_machines(set_media(server="web"), paused, node="pve1").text
