@@ -67,7 +67,8 @@ def choose_url(api: Api) -> Api:
             break
     if not chosen:
         causes = " ".join(failure.cause for failure in failures)
-        raise ProxmoxError(causes, failures[0].advice, failures[0].status)
+        advice = " ".join(dict.fromkeys(failure.advice for failure in failures))
+        raise ProxmoxError(causes, advice, failures[0].status)
     route.prefer(chosen)
     return api.with_url(chosen)
 

@@ -646,6 +646,8 @@ def test_a_node_without_corosync_is_neither_used_nor_said_to_be_in_another_clust
         two_urls.set_machine_state("pve1", 100, "stop")
     assert f"{other_node.pve.url} was not used: this server could not confirm" in str(caught.value)
     assert "it belongs to another cluster" not in str(caught.value)
+    assert "Try again" in caught.value.advice  # for the URL that has failed
+    assert f"If {other_node.pve.url} belongs to another cluster" in caught.value.advice
     assert other_node.posts == []
 
 

@@ -59,6 +59,9 @@ HEALTHY_ZFS_DEVICE_STATES = ("ONLINE", "AVAIL", "INUSE")  # the last two are sta
 WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")
 # ZFS gives one status per pool (check_status in libzfs_status.c). These are about no disk's fault.
 UNRELATED_STATUS = re.compile("hostid|feature|block size|Errata|compatibility")
+UNRELATED_STATUS_ADVICE = (
+    "Run zpool status on {node} to see the devices. The action that it prints is unrelated."
+)
 SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "
     "or power. Unless SMART shows a failing disk, test those parts before you replace a disk."
@@ -256,17 +259,21 @@ def _advise_on_pool(pool: ZfsPool, is_boot_pool: bool) -> str:
     has_unknown_cause = len(other_disks) > 1 or any(map(_shows_failure, other_disks))
     may_have_shared_cause = _may_have_shared_cause(pool)
     devices = (device for _, device in iter_zfs_devices(pool.details))
-    return join_present(
+    is_status_unrelated = bool(UNRELATED_STATUS.search(str(pool.details.get("status"))))
+    steps = join_present(
         any(map(has_reusable_name, devices)) and REUSED_NAME_WARNING,
         _advise_on_offline_disks(offline_disks),
         _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
         may_have_shared_cause and SHARED_CAUSE_HINT,
         is_boot_pool and f"Node {pool.node} boots from this pool.",
-        _quote_zfs(pool, is_boot_pool),
+        not is_status_unrelated and _quote_zfs(pool, is_boot_pool),
         has_unknown_cause and not may_have_shared_cause and FIND_CAUSE_ADVICE,
         is_boot_pool and _advise_on_boot_disks(pool),
         separator=" ",
     )
+    if is_status_unrelated and not steps:
+        return UNRELATED_STATUS_ADVICE.format(node=pool.node)
+    return steps
 
 
 def _list_disks_to_repair(pool: ZfsPool, is_boot_pool: bool) -> list[DeviceTree]:
@@ -291,9 +298,7 @@ def _advise_on_offline_disks(disks: list[DeviceTree]) -> str:
 
 
 def _quote_zfs(pool: ZfsPool, is_boot_pool: bool) -> str:
-    """Quote ZFS on a fault. Its advice to replace a boot disk omits the boot loader."""
-    if UNRELATED_STATUS.search(str(pool.details.get("status"))):
-        return ""
+    """Quote ZFS, except for its advice to replace a boot disk, which omits the boot loader."""
     action = pool.details.get("action")
     if is_boot_pool and _list_affected_data_disks(pool) and "replace" in str(action).lower():
         action = ""

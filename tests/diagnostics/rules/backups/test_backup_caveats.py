@@ -4,7 +4,6 @@ from functools import partial
 
 import pytest
 
-from src.reports.infrastructure.report import NEVER_SEEN
 from tests.support.backup_nights import (
     LAST_NIGHT,
     NIGHTLY_JOB,
@@ -167,17 +166,17 @@ def test_a_reset_or_a_clean_backup_ends_the_notice(call, later):
     assert not call(*state).data["attention"]
 
 
-def test_a_stopped_vm_is_not_frozen(call):
+def test_a_stopped_vm_has_no_blocked_writes(call):
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP
     answer = call(*state, set_machine("qemu/100", status="stopped", uptime=0))
-    assert "frozen" not in answer.text.replace(NEVER_SEEN, "")
+    assert "may still be blocked" not in answer.text
 
 
 def test_a_live_migration_does_not_thaw_the_vm(call):
     start = RESET | {"upid": "UPID:pve1:1:qmstart:100:", "type": "qmstart", "user": "root@pam"}
     migration = start | {"upid": "UPID:pve2:1:qmigrate:100:", "type": "qmigrate", "node": "pve2"}
     state = NIGHTLY_JOB, add_backup_with_error(THAW_ERRORS[0]), PVE2_BACKUP, add_task(start, [])
-    assert "frozen" not in call(*state).text.replace(NEVER_SEEN, "")
+    assert "may still be blocked" not in call(*state).text
     assert "may still be blocked" in call(*state, add_task(migration, [])).text
 
 

@@ -266,3 +266,15 @@ def test_zfs_is_quoted_on_a_disks_fault(monkeypatch):
     action = ACTION_BY_STATUS["faulted"]
     problem = describe_faulted_pool(monkeypatch, status, action)
     assert problem.endswith(f'ZFS says: "{status} {action}" {FIND_CAUSE}')
+
+
+def test_a_suspended_pool_has_a_next_step_without_the_quotation(monkeypatch):
+    status, action = UNRELATED_STATUSES["host ID"]
+    state = (
+        set_layout("tank", build_mirror("faulted", "faulted")),
+        set_row(POOLS, "name", "tank", health="SUSPENDED"),
+        set_details("tank", status=status, action=action),
+    )
+    answer = replay_state(monkeypatch, "zfs/healthy", -1, *state, tool="list_storage")
+    assert "Run zpool status on pve to see the devices." in answer.text
+    assert "Export" not in answer.text
