@@ -19,7 +19,7 @@ from ..text.formatting import MAX_NAMES, format_duration
 from ..text.period import Span, parse_period
 from ..text.times import MINUTE, TimeFormatter
 from ..transport.api import Api
-from ..transport.deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
+from ..transport.deadlines import LIST_TIMEOUT, LONGER_LIST_TIMEOUT
 from ..transport.endpoint import Endpoint
 from ..transport.endpoints import VERSION
 from ..transport.failover import open_reader, select_nodes
@@ -49,7 +49,7 @@ def open_list_reader(
     """
     if not (since or until):
         return open_reader(api, timeout, endpoints, only_node), None
-    reader = open_reader(api, EXTENDED_LIST_TIMEOUT, [VERSION])
+    reader = open_reader(api, LONGER_LIST_TIMEOUT, [VERSION])
     period = parse_period(since, until, reader.now, reader.fetch_time_formatter().zone)
     reader.throttle.shares_rrd_queue = True
     reader.prefetch(*endpoints, nodes=select_nodes(reader.online, only_node))

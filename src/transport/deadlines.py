@@ -4,7 +4,7 @@ The server reports progress against these, so this module must not import the HT
 """
 
 LIST_TIMEOUT = 10.0
-EXTENDED_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
+LONGER_LIST_TIMEOUT = 25.0  # a tool call with `since` or `details` sends many more requests
 REBOOT_CHECK_TIMEOUT = 10.0  # for all requests that show whether a guest could start again
 POWER_TIMEOUT = 45.0  # a power action begins no new round of polling after this time
 CALL_TIMEOUT = 50.0  # a power action awaits no response after this time

@@ -13,7 +13,7 @@ from ..models import ProxmoxError
 from ..text.times import TimeFormatter
 from .api import Api, wait_for_all, wait_for_result
 from .cache import Request, is_answered
-from .deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
+from .deadlines import LIST_TIMEOUT, LONGER_LIST_TIMEOUT
 from .endpoint import DETAIL_TIMEOUT, NO_GAP, CacheKey, Cost, Endpoint
 from .endpoints import CLUSTER_STATUS, NODE_STATUS, NODES, PERMISSIONS, ResourceRow
 from .errors import (
@@ -50,7 +50,7 @@ class ClusterReader:
     """Fetches the API responses for one tool call.
 
     All requests go to the same URL and share one deadline. Each path is requested only once. A
-    storage list that has waited for a scan of LVM gets that time back, up to EXTENDED_LIST_TIMEOUT.
+    storage list that has waited for a scan of LVM gets that time back, up to LONGER_LIST_TIMEOUT.
     Late requests get a short grace, so that one hung node does not cost the facts about the others.
 
     `prefetch` starts requests in the background. Each `fetch` waits only for the response that it
@@ -365,7 +365,7 @@ class ClusterReader:
             # A list that has waited for a scan still needs its time, as to find that a NAS is off.
             sent = self.api.gate.find_start_after_scan(endpoint.path)
             if pending.start < sent < deadline:
-                latest = min(self._start + EXTENDED_LIST_TIMEOUT, self.api.deadline)
+                latest = min(self._start + LONGER_LIST_TIMEOUT, self.api.deadline)
                 deadline = max(deadline, min(deadline + sent - pending.start, latest))
                 if deadline > self._deadline:  # the requests that follow the list need a grace too
                     self._overrun_start = max(self._overrun_start, deadline)

@@ -89,15 +89,15 @@ def test_an_answer_without_machines_mentions_a_privilege_that_may_be_missing(
 
 
 def test_the_pool_audit_privilege_is_mentioned_for_a_pool_filter_only_if_it_is_missing(monkeypatch):
-    def with_pool_audit(recorded):
-        ensure_response(recorded, "/access/permissions")["data"]["/pool"] = {"Pool.Audit": 1}
+    def without_pool_audit(recorded):
+        del ensure_response(recorded, "/access/permissions")["data"]["/pool"]
 
     def text(*overrides):
         scenario = healthy_scenario("", "list_machines", *overrides, pool="lab")
         return run_scenario(scenario, monkeypatch)[0].text
 
-    assert "lacks Pool.Audit on /pool" in text()
-    assert "Pool.Audit" not in text(with_pool_audit)
+    assert "lacks Pool.Audit on /pool" in text(without_pool_audit)
+    assert "Pool.Audit" not in text()
 
 
 def test_the_absence_of_snapshots_is_stated_only_if_it_is_known(monkeypatch):

@@ -9,8 +9,8 @@ from functools import cache
 from pathlib import PurePosixPath
 from typing import Any
 
-PRIVILEGES = ("Datastore.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
-ACL_PATHS = ("/", "/access", "/nodes", "/sdn", "/storage", "/vms")
+PRIVILEGES = ("Datastore.Audit", "Pool.Audit", "SDN.Audit", "Sys.Audit", "VM.Audit", "VM.PowerMgmt")
+ACL_PATHS = ("/", "/access", "/nodes", "/pool", "/sdn", "/storage", "/vms")
 GUEST_ADDRESS = "192.0.2.1"  # every guest's address; no test searches for it
 DEFAULT_CRUSH_RULE = """rule replicated_rule {
 \tid 0

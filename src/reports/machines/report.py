@@ -22,7 +22,7 @@ from ...text.period import Span
 from ...text.sanitize import quote
 from ...text.times import DAY
 from ...transport.api import Api
-from ...transport.deadlines import EXTENDED_LIST_TIMEOUT, LIST_TIMEOUT
+from ...transport.deadlines import LIST_TIMEOUT, LONGER_LIST_TIMEOUT
 from ...transport.endpoint import Endpoint
 from ...transport.endpoints import PERMISSIONS, RESOURCES
 from ...transport.quorum import QUORUM_ENDPOINTS
@@ -74,7 +74,7 @@ def list_machines(
 ) -> MachineReport:
     """Return the machines that match the filters, with their details, problems and notes."""
     endpoints = _choose_endpoints_to_prefetch(filters)
-    timeout = EXTENDED_LIST_TIMEOUT if wants_details else LIST_TIMEOUT
+    timeout = LONGER_LIST_TIMEOUT if wants_details else LIST_TIMEOUT
     reader, period = open_list_reader(api, endpoints, since, until, filters.node, timeout)
     if filters.node:
         filters = replace(filters, node=reader.resolve_node(filters.node))

@@ -93,7 +93,7 @@ NO_DETAILS_HINT = (
 TOO_MANY_MACHINES_HINT = (
     f"Details and past usage are shown for up to {MAX_MACHINES_WITH_REQUESTED_DETAILS} machines. "
     "Add a filter, such as node, status, tag or pool. "
-    f"Only a list with details checks {INSIDE_VMS_CHECKS}."
+    f"Only a list that shows details checks {INSIDE_VMS_CHECKS}."
 )
 
 

@@ -481,7 +481,7 @@ def test_usage_and_details_require_a_filter_if_there_are_more_than_100_machines(
     for arguments in ({"since": "1h"}, {"details": True}):
         text = call_and_track("list_machines", *machines, **arguments).text
         assert "Add a filter" in text
-        assert "Only a list with details checks whether any VMs have frozen" in text
+        assert "Only a list that shows details checks whether any VMs have frozen" in text
     assert not [path for path in call_and_track.paths if "/qemu/10" in path]
 
 

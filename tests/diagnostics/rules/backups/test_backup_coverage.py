@@ -3,7 +3,13 @@
 import pytest
 
 from tests.support.events import ROOT, add_task_at
-from tests.support.overrides import set_machine, set_resource, set_response, set_row
+from tests.support.overrides import (
+    ensure_response,
+    set_machine,
+    set_resource,
+    set_response,
+    set_row,
+)
 from tests.support.scenarios import NOW
 from tests.support.stopped_vm import list_problems_of_vm
 from tests.support.tasks import DAY, HOUR, SCHEDULE_PATH, add_backup_job
@@ -85,3 +91,16 @@ def test_other_jobs_leave_the_plain_notice(ask, options):
 
 def test_a_job_on_the_present_node_ends_the_finding(ask):
     assert not list_problems_of_vm(ask(*MOVED, add_job(), add_job(id="second", node="pve2")))
+
+
+@pytest.mark.parametrize("sees_pools", [False, True])
+def test_a_machine_is_in_no_job_only_if_the_jobs_pool_is_visible(ask, sees_pools):
+    def set_permissions(recorded):
+        if not sees_pools:
+            del ensure_response(recorded, "/access/permissions")["data"]["/pool"]
+
+    excluded = set_row("/cluster/backup", "id", "backup-nightly", exclude="100")
+    pool_job = add_backup_job(NOW - 2 * HOUR, id="lab", pool="lab")
+    text = ask(excluded, pool_job, set_permissions).text
+    assert ("not in any enabled backup job: VM 100" in text) is sees_pools
+    assert ("selects by pool: the token needs Pool.Audit on /pool" in text) is not sees_pools
