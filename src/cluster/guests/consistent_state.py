@@ -37,6 +37,7 @@ from ..tasks.task_lists import (
     TYPES_LEAVING_MACHINE_STOPPED,
     TaskHistory,
     fetch_history,
+    once_per_call,
 )
 from .machines import (
     STATUS_GAP_LABEL,
@@ -107,8 +108,8 @@ def _correct_statuses(
     wanted_ids = outdated_ids.difference(excluded_ids)
     asked = {}
     for machine in machines:
-        node = _find_node_of_recent_task(history, machine) if machine.vm_id in examined_ids else ""
-        if node and _probe_unexplained(history, machine):
+        is_unexplained = machine.vm_id in examined_ids and _probe_unexplained(history, machine)
+        if is_unexplained and (node := _find_node_of_recent_task(history, machine)):
             # A migration ends with a start on its target.
             asked[machine.vm_id] = replace(machine, node=node)
         elif machine.vm_id in wanted_ids and _probe_worth_asking(history, machine):
@@ -164,6 +165,8 @@ def _find_node_of_recent_task(history: TaskHistory, machine: Machine) -> str:
 def probe_outdated(history: TaskHistory, machine: Machine) -> bool:
     """Whether a task contradicts a status from `fetch_machines`, and no response settles that."""
     reader = history.reader
+    if machine.vm_id not in _collect_changed_ids(history, machine.node):
+        return False
     task = _find_last_change(history, machine)
     if not task or machine.status in ("unknown", STATUS_AFTER_TASK[task.type]):
         return False
@@ -177,6 +180,14 @@ def probe_outdated(history: TaskHistory, machine: Machine) -> bool:
         if reused_list_age and task.end_time >= reader.now - reused_list_age:
             return True  # the status rests on that list, however new the report is
     return not _probe_report_newer(reader, task)
+
+
+@once_per_call
+def _collect_changed_ids(history: TaskHistory, node: str) -> set[int | None]:
+    """Return the IDs of a node's machines that have a task which its report may have missed."""
+    reader = history.reader
+    since = reader.now - REPORT_LIFETIME - REPORT_INTERVAL if node in reader.reporting else 0
+    return {task.vm_id for task in history.list_node_tasks(node, since, types=STATUS_AFTER_TASK)}
 
 
 def _find_last_change(history: TaskHistory, machine: Machine) -> Task | None:
@@ -194,11 +205,8 @@ def _probe_report_newer(reader: ClusterReader, task: Task) -> bool:
     """Whether pvestatd has reported the guests of a task's node since the task ended."""
     if task.node not in reader.reporting:
         return False
-    task_age = reader.now - task.end_time
-    if task_age > REPORT_LIFETIME + REPORT_INTERVAL:
-        return True  # without a request to a node that may hang
     # pvestatd reports the node before its guests, so their rows can be one round older.
-    return task_age > _fetch_report_age(reader, task) + REPORT_INTERVAL
+    return reader.now - task.end_time > _fetch_report_age(reader, task) + REPORT_INTERVAL
 
 
 def _fetch_report_age(reader: ClusterReader, task: Task) -> float:
