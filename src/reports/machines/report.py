@@ -250,16 +250,17 @@ def _fetch_corrected_machines(
     """Fetch as many tasks as the list needs, and apply them to the machines."""
     is_address = parse_ip(filters.name) or parse_mac(filters.name)  # any machine may have it
     known_filters = replace(filters, name=None) if is_address else filters
-    examined_ids = known_filters.select_ids(machines)
     candidate_ids = replace(known_filters, status=None).select_ids(machines)
+    candidates = [machine for machine in machines if machine.vm_id in candidate_ids]
     excluded_ids = {machine.vm_id for machine in machines} - candidate_ids
-    length = len(filters.select_ids(machines))
+    examined_ids = known_filters.select_ids(candidates)
+    length = len(filters.select_ids(candidates))
     while True:
         nodes, horizon = _choose_tasks(reader, filters, machines, period, wants_details, length)
         corrected, history = fetch_machines_and_history(
             reader, machines, examined_ids, nodes, horizon, excluded_ids
         )
-        corrected_length = len(filters.select_ids(corrected))
+        corrected_length = len(filters.select_ids(m for m in corrected if m.vm_id in candidate_ids))
         if corrected_length >= length:
             return corrected, history
         length = corrected_length  # a shorter list can need more tasks
