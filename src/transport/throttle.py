@@ -61,6 +61,8 @@ class Throttle:
             timeout = max(timeout, GUEST_QUEUE_TIMEOUT)
         elif not endpoint.throttle_per_node:
             return None, timeout
+        elif path.endswith("/status/current"):  # hung VMs must not block configurations and logs
+            return self._thread_pools[f"{endpoint.node}/statuses"], timeout
         if self.has_log_queues and TASK_LOG_PATH.match(path):
             return self._thread_pools[f"{endpoint.node}/logs"], timeout
         return self._thread_pools[endpoint.node], timeout

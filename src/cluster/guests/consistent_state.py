@@ -13,6 +13,7 @@ Known limits:
 - Only guests whose list the call has requested can be outdated.
 - A report whose age cannot be read counts as five minutes old. Without Sys.Audit, a VM that froze
   just after its start is therefore unknown if its status hangs.
+- A status's timeout includes its wait in the queue, so with dozens of slow ones, some are unknown.
 - After a wait for a hung node, every status has only the reader's grace of one second.
 """
 

@@ -19,6 +19,7 @@ from ...transport.cache import Ttl
 from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ...transport.endpoints import NODE_STATUS, PERMISSIONS, RESOURCES
 from ...transport.permissions import can_audit_all_guests
+from ...transport.pvestatd import REPORT_INTERVAL
 from ...transport.reader import ClusterReader
 from ...transport.values import parse_rows
 from ..history.boots import probe_booting
@@ -90,7 +91,8 @@ def _fetch_overview_lists(
         for node in nodes:
             rows = reader.fetch_list(endpoint, node)
             age = reader.get_cache_age(endpoint, node)
-            if age is None or age <= reader.pvestatd.fetch_max_report_age(node):
+            # The report's rows of guests can be one round older than the node's.
+            if age is None or age <= reader.pvestatd.fetch_max_report_age(node) + REPORT_INTERVAL:
                 lists[kind, node] = rows
     return lists
 

@@ -265,7 +265,7 @@ def test_a_late_list_from_before_a_stop_does_not_settle_that_a_vm_runs(start_clu
     assert "CRITICAL" not in str(list_problems(client))
 
 
-@pytest.mark.parametrize(("report_age", "is_stopped"), [(15, True), (25, False)])
+@pytest.mark.parametrize(("report_age", "is_stopped"), [(2, True), (15, False)])
 def test_a_late_list_counts_only_if_the_report_is_not_newer(start_cluster, report_age, is_stopped):
     state = add_task("qmstart", 5000), delay_response(VMS, 4)
     cluster = start_cluster(*state)
@@ -517,6 +517,13 @@ def test_hundreds_of_statuses_are_not_requested_at_once(start_cluster, monkeypat
     assert {fetch_statuses()[vm_id] for vm_id in (500, 599)} == {"running"}
     requests = list_status_requests(cluster)
     assert sum(request.sent < requests[0].answered for request in requests) == 10 + 2
+
+
+def test_many_hung_statuses_do_not_block_the_configurations(start_cluster, monkeypatch):
+    hung = add_vms(range(500, 515), "paused", "qmresume", seconds=60)
+    cluster = start_cluster(*hung, set_storage("local", "pve1", active=0))
+    limit_request_queues(monkeypatch, cluster.clock)
+    assert "running with disks on inactive" in str(list_problems())
 
 
 def test_two_hung_nodes_leave_time_for_the_guest_of_a_third(start_cluster):

@@ -13,6 +13,7 @@ from ....models import Machine
 from ....text.formatting import group_by, inflect, pluralize
 from ....text.names import format_names_or_ids, join_machine_names
 from ....text.sanitize import sanitize
+from ....transport.endpoints import RESOURCES
 from ....transport.reader import ClusterReader
 from ..base import Finding, Severity
 
@@ -23,10 +24,16 @@ def check_backup_coverage(
     """`jobs` are all enabled jobs."""
     covered_ids = {machine.vm_id for job in jobs for machine in job.machines}
     uncovered = [machine for machine in machines if machine.vm_id not in covered_ids]
-    if any(not machine.pool for machine in uncovered) and _probe_hidden_pool(history.reader, jobs):
+    hidden = _fetch_jobs_with_hidden_pool(history.reader, jobs) if uncovered else []
+    doubtful_ids = {
+        machine.vm_id
+        for machine in uncovered
+        if not machine.pool and any(job.config.runs_on(machine.node) for job in hidden)
+    }
+    if doubtful_ids:
         subject = "which machines a backup job selects by pool"
         history.reader.gaps.add(subject, "the token needs Pool.Audit on /pool")
-        uncovered = [machine for machine in uncovered if machine.pool]
+        uncovered = [machine for machine in uncovered if machine.vm_id not in doubtful_ids]
     groups = group_by(uncovered, lambda machine: _find_listing_jobs(jobs, machine))
     for listing_jobs, group in groups.items():
         if listing_jobs:
@@ -35,10 +42,12 @@ def check_backup_coverage(
             yield Finding(Severity.NOTICE, _describe_machines_without_job(group))
 
 
-def _probe_hidden_pool(reader: ClusterReader, jobs: list[BackupJob]) -> bool:
-    """Whether a job's pool may only look empty. Without Pool.Audit, a machine has no pool."""
-    has_empty_pool = any(job.config.guests.pool and not job.machines for job in jobs)
-    return has_empty_pool and reader.probe_lacks_privilege("/pool", "Pool.Audit")
+def _fetch_jobs_with_hidden_pool(reader: ClusterReader, jobs: list[BackupJob]) -> list[BackupJob]:
+    """Return the jobs whose pool may only look empty. Without Pool.Audit, a machine has no pool."""
+    if not reader.probe_lacks_privilege("/pool", "Pool.Audit"):
+        return []
+    visible = {row.get("pool") for row in reader.fetch_list(RESOURCES)}
+    return [job for job in jobs if (pool := job.config.guests.pool) and pool not in visible]
 
 
 def _find_listing_jobs(jobs: list[BackupJob], machine: Machine) -> tuple[BackupJob, ...]:

@@ -261,7 +261,6 @@ def _advise_on_pool(pool: ZfsPool, is_boot_pool: bool) -> str:
     devices = (device for _, device in iter_zfs_devices(pool.details))
     is_status_unrelated = bool(UNRELATED_STATUS.search(str(pool.details.get("status"))))
     steps = join_present(
-        any(map(has_reusable_name, devices)) and REUSED_NAME_WARNING,
         _advise_on_offline_disks(offline_disks),
         _has_damaged_files(pool) and DAMAGED_FILES_ADVICE.format(node=pool.node),
         may_have_shared_cause and SHARED_CAUSE_HINT,
@@ -272,8 +271,9 @@ def _advise_on_pool(pool: ZfsPool, is_boot_pool: bool) -> str:
         separator=" ",
     )
     if is_status_unrelated and not steps:
-        return UNRELATED_STATUS_ADVICE.format(node=pool.node)
-    return steps
+        steps = UNRELATED_STATUS_ADVICE.format(node=pool.node)
+    warning = any(map(has_reusable_name, devices)) and REUSED_NAME_WARNING
+    return join_present(warning, steps, separator=" ")
 
 
 def _list_disks_to_repair(pool: ZfsPool, is_boot_pool: bool) -> list[DeviceTree]:

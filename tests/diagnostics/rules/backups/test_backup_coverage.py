@@ -104,3 +104,19 @@ def test_a_machine_is_in_no_job_only_if_the_jobs_pool_is_visible(ask, sees_pools
     text = ask(excluded, pool_job, set_permissions).text
     assert ("not in any enabled backup job: VM 100" in text) is sees_pools
     assert ("selects by pool: the token needs Pool.Audit on /pool" in text) is not sees_pools
+
+
+@pytest.mark.parametrize(
+    "pool_job",
+    [
+        [add_job(id="lab", node="", vmid="", pool="lab"), set_resource("qemu/103", pool="lab")],
+        [add_job(id="lab", node="pve3", vmid="", pool="lab")],
+    ],
+    ids=["its own pool is visible", "on another node"],
+)
+def test_a_pools_job_that_cannot_cover_a_machine_hides_no_finding(ask, pool_job):
+    def hide_pools(recorded):
+        del ensure_response(recorded, "/access/permissions")["data"]["/pool"]
+
+    lookup = ask(*MOVED, add_job(), *pool_job, hide_pools, tool="list_machines", name="100")
+    assert list_problems_of_vm(lookup) == [f"WARNING: {SKIPPED}"]
