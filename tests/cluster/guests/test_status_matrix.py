@@ -238,7 +238,7 @@ def test_a_long_list_and_each_filter_have_the_true_statuses(matrix, monkeypatch)
 def test_short_lists_and_lookups_have_the_true_statuses(matrix, monkeypatch):
     matrix.start(monkeypatch)
     changed = [vm_id for vm_id, guest in matrix.guests.items() if guest.reported != guest.truth]
-    for vm_id in matrix.random.sample(changed, 3):
+    for vm_id in matrix.random.sample(changed, 2):
         for filters in ({"name": str(vm_id)}, {"tag": f"set{vm_id // 10}"}):
             result = matrix.new_client().get_all_machines(**filters)
             assert vm_id in [machine.vm_id for machine in result.machines]

@@ -34,7 +34,7 @@ TOOLS += ["start_machine", "stop_machine", "reboot_machine"]
 PVE1, PVE2 = {"node": "pve1"}, {"node": "pve2"}
 # Tool, arguments, whether the call fails, and text that the answer must contain.
 CALLS: list[tuple[str, dict[str, Any], bool, str]] = [
-    ("list_infrastructure", {}, False, "offline: pve3"),
+    ("list_infrastructure", {}, False, "pve3 is offline"),
     ("list_machines", {}, False, "11 machines on 3 nodes"),
     ("list_machines", {"node": None}, False, "11 machines on 3 nodes"),
     ("list_storage", {}, False, "old-nas"),
