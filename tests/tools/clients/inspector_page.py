@@ -25,7 +25,7 @@ def call(page: Page, tool: str, arguments: dict[str, Any]) -> tuple[bool, str]:
     for name, value in arguments.items():
         page.get_by_role("textbox", name=name, exact=True).fill(str(value or ""))
     page.get_by_role("button", name="Execute Tool").click()
-    close = page.get_by_role("button", name="Close results")
+    close = page.get_by_role("button", name="Close tool response")
     close.wait_for()
     output = page.get_by_role("main").locator("pre, [role=alert]").first
     answer = output.get_attribute("role") == "alert", output.inner_text()
