@@ -9,6 +9,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import Any
 
 from ..models import ProxmoxError
+from ..text.formatting import join_present
 from .api import Api, wait_for_result
 from .endpoint import Endpoint
 from .endpoints import NODES
@@ -67,7 +68,7 @@ def choose_url(api: Api) -> Api:
             break
     if not chosen:
         causes = " ".join(failure.cause for failure in failures)
-        advice = " ".join(dict.fromkeys(failure.advice for failure in failures))
+        advice = join_present(*dict.fromkeys(failure.advice for failure in failures), separator=" ")
         raise ProxmoxError(causes, advice, failures[0].status)
     route.prefer(chosen)
     return api.with_url(chosen)

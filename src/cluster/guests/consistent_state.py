@@ -145,6 +145,7 @@ def _probe_unexplained(history: TaskHistory, machine: Machine) -> bool:
 
 
 def _may_have_crashed(machine: Machine) -> bool:
+    """Whether a machine is not known to be running, or has been up for at most a minute."""
     return (machine.uptime or 0) <= MINUTE
 
 
@@ -220,7 +221,7 @@ def _fetch_report_age(reader: ClusterReader, task: Task) -> float:
 
 
 def _probe_worth_asking(history: TaskHistory, machine: Machine) -> bool:
-    """If a machine's own guest list got no response, only a possible problem is worth more time."""
+    """Whether a machine's guest list got a response, or its state justifies a second wait."""
     guest_list = find_guest_list(history.reader, machine)
     response = history.reader.fetch_unrecorded(guest_list, machine.node) if guest_list else None
     return not is_unanswered(response) or _probe_unexplained(history, machine)

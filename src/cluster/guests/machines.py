@@ -105,14 +105,14 @@ def probe_sees_all_guests(reader: ClusterReader) -> bool:
 
 
 def is_node_silent(reader: ClusterReader, machine: Machine) -> bool:
-    """Whether a machine's node may be down: it has neither listed the machine nor a report."""
+    """Whether a machine's node may be down: it has no report, and has not listed the machine."""
     return not machine.live and machine.node not in reader.reporting
 
 
 def find_guest_list(reader: ClusterReader, machine: Machine) -> Endpoint[list[GuestStatus]] | None:
     """Return the endpoint of a machine's guest list, if this call has requested it.
 
-    The overview requests both kinds of list from a node without a report, and uses the uncached.
+    For a node without a report, the overview uses GUEST_LIST_ENDPOINTS, as the other calls do.
     """
     endpoint = OVERVIEW_GUEST_LISTS[machine.type]
     if not (machine.node in reader.reporting and reader.has_requested(endpoint, machine.node)):

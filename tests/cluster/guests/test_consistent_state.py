@@ -540,7 +540,7 @@ def test_a_late_list_from_before_a_stop_does_not_overrule_a_newer_report(start_c
     client = new_client()
     assert "CRITICAL" in str(list_problems(client))
     cluster.clock.sleep(26 - cluster.clock.now)
-    stop = add_task("qmstop", -2, uptime=30 * DAY - 22)  # only its UPID dates the report
+    stop = add_task("qmstop", -2, uptime=30 * DAY + 4)  # only its UPID dates the report
     cluster.change_to(build_recording(*state, STOPPED, stop, set_live_status("stopped")))
     assert "CRITICAL" not in str(list_problems(client))
 

@@ -60,7 +60,7 @@ WORKING_ZFS_DISK_STATES = ("ONLINE", "DEGRADED")
 # ZFS gives one status per pool (check_status in libzfs_status.c). These are about no disk's fault.
 UNRELATED_STATUS = re.compile("hostid|feature|block size|Errata|compatibility")
 UNRELATED_STATUS_ADVICE = (
-    "Run zpool status on {node} to see the devices. The action that it prints is unrelated."
+    "Run zpool status on {node} to see the devices. Its advice is about another problem."
 )
 SHARED_CAUSE_HINT = (
     "Checksum errors on several disks can come from something shared: memory, controller, cables "

@@ -111,8 +111,9 @@ def test_a_machine_is_in_no_job_only_if_the_jobs_pool_is_visible(ask, sees_pools
     [
         [add_job(id="lab", node="", vmid="", pool="lab"), set_resource("qemu/103", pool="lab")],
         [add_job(id="lab", node="pve3", vmid="", pool="lab")],
+        [add_job(id="lab", node="", vmid="", pool="lab"), set_resource("qemu/100", pool="prod")],
     ],
-    ids=["its own pool is visible", "on another node"],
+    ids=["its own pool is visible", "on another node", "the machine is in another pool"],
 )
 def test_a_pools_job_that_cannot_cover_a_machine_hides_no_finding(ask, pool_job):
     def hide_pools(recorded):
