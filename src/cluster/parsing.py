@@ -35,6 +35,7 @@ class BalloonInfo(TypedDict, total=False):
 
     last_update: Number  # missing while the device is reset, as in a guest that sleeps or reboots
     total_mem: Number  # missing on FreeBSD, and on Windows without the balloon service
+    mem_swapped_in: Number  # bytes since the guest's boot
 
 
 class DriveStatistics(TypedDict, total=False):
@@ -51,6 +52,8 @@ class GuestStatus(ResourceRow, total=False):
     agent: Flag  # the option QEMU Guest Agent; only in status/current
     ha: dict[str, Flag]
     balloon: Number  # the bytes that ballooning has left a VM
+    balloon_min: Number  # the configured minimum in bytes, if there is one
+    shares: Number  # the VM's weight in automatic ballooning; only with `balloon_min`
     freemem: Number  # only if the guest reports it; `mem` is then the guest's total minus this
     netout: Number  # the bytes that the guest has sent since its start
     ballooninfo: BalloonInfo

@@ -98,9 +98,9 @@ def test_a_containers_own_memory_is_the_first_reason(ask, machine, used, pressur
     usage = set_machine(machine, mem=used * GIB, maxmem=4 * GIB, **{pressure: 60})
     answer = ask(usage, tool="list_machines", name=machine.partition("/")[2])
     (line,) = (line for line in list_section(answer, "Load") if "waited mainly" in line)
-    reason = "last 10 s. CT 200 (ct) has used up 100% of its own memory (4.0 of 4.0 GiB). Node pve1"
+    reason = "last 10 s. CT 200 (ct) uses 100% of its memory limit (4.0 of 4.0 GiB). Node pve1"
     assert (reason in line) is is_named
-    assert ("own memory" in line) is is_named
+    assert ("memory limit" in line) is is_named
 
 
 @pytest.mark.parametrize("memory_wait", [83, 0])
@@ -110,7 +110,7 @@ def test_a_longer_disk_wait_does_not_hide_a_containers_used_up_memory(ask, memor
     line = list_section(ask(usage, tool="list_machines", name="200"), "Load")[0]
     assert "waited mainly for disk" in line
     assert "The disks are on storage" in line
-    assert ("has used up 97% of its own memory" in line) is bool(memory_wait)
+    assert ("uses 97% of its memory limit" in line) is bool(memory_wait)
 
 
 def test_nobody_is_told_to_wait_for_a_stale_lock(ask):

@@ -13,7 +13,7 @@ from ...cluster.nodes.load import (
 )
 from ...cluster.parsing import parse_node
 from ...cluster.storage.storages import fetch_shared_storage_names, fetch_zfs_node_names
-from ...models import FULL, Machine, Node, share
+from ...models import Machine, Node, share
 from ...text.formatting import (
     format_bytes,
     format_percent,
@@ -28,6 +28,7 @@ from ...text.formatting import (
 from ...text.names import join_machine_names
 from ...text.sanitize import quote
 from ...transport.reader import ClusterReader
+from .guest_limits import explain_reached_limits, is_at_cpu_limit
 
 MAX_TOP_CONSUMERS = 3
 MIN_REPORTED_ZFS_CACHE = 0.01  # of the node's memory
@@ -141,22 +142,10 @@ def _explain_wait(reader: ClusterReader, machines: list[Machine], waiting: Machi
         sentences = _explain_node_load(reader, machines, waiting.node, resource)
     if resource is NodeResource.CPU:
         config = fetch_config(reader, waiting)
-        if config and config.cpu_limit:
+        if config and config.cpu_limit and not is_at_cpu_limit(waiting, config.cpu_limit):
             sentences.insert(0, f"The configured CPU limit is {config.cpu_limit:g} cores.")
-    # A VM's waits are those of its process on the node, so its own memory does not explain them.
-    # Linux counts the rereading of evicted pages as a wait for both memory and disk, so a container
-    # that is short of memory can wait longest for disk.
-    if NodeResource.MEMORY in waiting.waits and waiting.type == "lxc":
-        sentences[:0] = _describe_used_up_memory(waiting)
-    return " ".join([f"waited mainly for {resource} in the last 10 s.", *sentences])
-
-
-def _describe_used_up_memory(container: Machine) -> list[str]:
-    ratio = share(container.memory_used, container.memory_total)
-    if ratio < FULL:
-        return []
-    amount = format_bytes(container.memory_total or 0, container.memory_used)
-    return [f"{container.short} has used up {format_percent(ratio)} of its own memory ({amount})."]
+    limits = explain_reached_limits(reader, waiting)
+    return " ".join([f"waited mainly for {resource} in the last 10 s.", *limits, *sentences])
 
 
 def _explain_node_load(

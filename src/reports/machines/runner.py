@@ -34,6 +34,7 @@ from .details.live_states import fetch_live_states
 from .details.load import (
     fetch_cpu_emulation_note,
     fetch_file_cache_note,
+    fetch_guest_limits,
     fetch_load_explanations,
     fetch_node_load,
 )
@@ -63,6 +64,7 @@ DETAIL_FETCHERS: tuple[Fetcher, ...] = (
     fetch_saved_memory_details,
     fetch_backup_details,
     fetch_retention_details,
+    fetch_guest_limits,
     fetch_cpu_emulation_note,
     fetch_node_load,
     fetch_file_cache_note,

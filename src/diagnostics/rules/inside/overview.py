@@ -1,4 +1,4 @@
-"""The overview's checks inside the guests: full disks, freezes, boot orders and addresses.
+"""The overview's checks inside the guests: full disks, freezes, boot orders, addresses and limits.
 
 They need requests for each guest, so they run only on a small cluster, after all other checks, and
 only if no request has timed out. They give no good news, because each of them can miss a problem.
@@ -18,6 +18,7 @@ from ....models import Machine
 from ....text.formatting import group_by
 from ....text.names import format_names_or_ids
 from ....transport.reader import ClusterReader
+from ...explanations.guest_limits import explain_ballooning, explain_reached_limits
 from ..base import Finding, RuleContext, Severity, record_errors_as_unchecked
 from .addresses import check_running_guests, check_starts_at_boot, may_start_at_boot
 from .boot_orders import describe_boot_orders
@@ -71,6 +72,7 @@ def _fetch_checks(context: RuleContext, guests: list[Machine]) -> GuestChecks:
         *_check_file_systems(visits, configs),
         *_check_boot_orders(visits, configs),
         *_check_addresses(configs),
+        *_check_limits(reader, visits, guests),
     ]
     _record_unknown_usage(reader, visits)
     all_respond = all(probe_node_responds(reader, node) for node in reader.online)
@@ -99,6 +101,14 @@ def _check_addresses(configs: GuestConfigs) -> Iterator[Finding]:
     running = [(guest, config) for guest, config in configs if guest.status == "running"]
     yield from check_running_guests(running)
     yield from check_starts_at_boot(configs, running)
+
+
+def _check_limits(
+    reader: ClusterReader, visits: list[Visit], guests: list[Machine]
+) -> Iterator[Finding]:
+    lines = explain_ballooning(reader, (visit.vm for visit in visits if visit.has_status))
+    lines += [*explain_reached_limits(reader, guest) for guest in guests]
+    return (Finding(Severity.INFO, line) for line in lines)
 
 
 def _record_unknown_usage(reader: ClusterReader, visits: list[Visit]) -> None:

@@ -2,17 +2,19 @@
 
 from ....cluster.guests.config import fetch_machines_with_configs
 from ....cluster.parsing import parse_node
+from ....diagnostics.explanations.guest_limits import explain_ballooning, explain_reached_limits
 from ....diagnostics.explanations.load import (
     explain_busiest_machines,
     explain_free_memory,
     explain_waits,
     format_node_cpu,
 )
-from ....models import share
+from ....models import Machine, share
 from ....text.formatting import inflect
 from ....text.names import join_machine_names
 from ....transport.reader import OPTIONAL_NODE_STATUS
 from ..selection import Details, Selection
+from .live_states import list_vms_with_process
 
 MAX_EXPLAINED_SLOW_MACHINES = 3
 FILE_CACHE_NOTE_RATIO = 0.8  # of a VM's memory
@@ -31,13 +33,29 @@ def fetch_load_explanations(selection: Selection) -> Details:
     reader = selection.reader
     if selection.has_many_machines and selection.filters.is_empty and not selection.period:
         details.load_causes += explain_busiest_machines(reader, selection.all_machines)
-    waiting = [machine for machine in selection.shown if machine.waits]
-    waiting.sort(key=lambda machine: -max(machine.waits.values()))
+    waiting = _list_waiting_machines(selection)
     details.load_causes += explain_waits(
         reader, selection.all_machines, waiting[:MAX_EXPLAINED_SLOW_MACHINES]
     )
     details.disk_waits += [machine.waits_for_disk or 0 for machine in waiting]
     return details
+
+
+def fetch_guest_limits(selection: Selection) -> Details:
+    """Name the machines that ballooning or their own limits hold back."""
+    reader = selection.reader
+    # The explanations of the slowest machines already have their limits.
+    others = _list_waiting_machines(selection)[MAX_EXPLAINED_SLOW_MACHINES:]
+    limits = [*explain_reached_limits(reader, machine) for machine in others]
+    return Details(
+        load_causes=limits + explain_ballooning(reader, list_vms_with_process(selection))
+    )
+
+
+def _list_waiting_machines(selection: Selection) -> list[Machine]:
+    """Return the machines that wait for a resource, with the longest wait first."""
+    waiting = (machine for machine in selection.shown if machine.waits)
+    return sorted(waiting, key=lambda machine: -max(machine.waits.values()))
 
 
 def fetch_node_load(selection: Selection) -> Details:
