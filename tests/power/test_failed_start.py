@@ -2,9 +2,14 @@
 
 import pytest
 
-from tests.support.faults import add_finished_task, let_qemu_respond, silence_guest_agent
+from tests.support.faults import (
+    add_finished_task,
+    let_qemu_respond,
+    silence_guest_agent,
+    silence_qemu,
+)
 from tests.support.outcomes import Outcome, expect_error_if
-from tests.support.overrides import set_resource, set_response, set_row
+from tests.support.overrides import set_resource, set_row
 from tests.support.power_states import load_power_recording
 from tests.support.replay import Replay, load_recording, record_requests
 from tests.support.scenarios import Scenario, power_scenario
@@ -153,23 +158,17 @@ HISTORIES = {
 )
 def test_the_lists_keep_a_failed_start_while_its_process_lasts(ask, history, arguments):
     overrides, is_problem = HISTORIES[history]
-    text = ask(*overrides, silence_guest_agent(100), **arguments).text
+    text = ask(*overrides, silence_qemu(100), silence_guest_agent(100), **arguments).text
     assert ("WARNING: Start of VM 100 (web) on pve1 failed" in text) is is_problem
     assert (UNCONFIRMED in text) is is_problem
 
 
-RESPONDING_QEMU = set_response(
-    "/nodes/pve1/qemu/100/status/current",
-    {"status": "running", "qmpstatus": "running", "running-qemu": "10.0.2"},
-)
-
-
 @pytest.mark.parametrize(
-    "evidence", [(), (RESPONDING_QEMU, silence_guest_agent(100))], ids=["agent", "QEMU"]
+    "evidence", [silence_qemu(100), silence_guest_agent(100)], ids=["agent", "QEMU"]
 )
 @pytest.mark.parametrize("arguments", [{}, {"tool": "list_machines", "name": "100"}])
 def test_the_lists_drop_a_failed_start_once_the_vm_responds(ask, evidence, arguments):
-    text = ask(*set_uptime(5), add_start(5, "got timeout"), *evidence, **arguments).text
+    text = ask(*set_uptime(5), add_start(5, "got timeout"), evidence, **arguments).text
     assert "WARNING" not in text
 
 

@@ -74,7 +74,8 @@ def test_an_earlier_list_does_not_hide_a_later_start_if_the_node_does_not_respon
     client.get_overview()
     started = set_resource("qemu/101", status="running", uptime=10)
     cluster.change_to(build_recorded_call(OUTDATED, 0, started, delay_response(VMS, 60)).recorded)
-    assert client.get_overview().attention[0] == ON_INACTIVE_STORAGE.format("VM 101 (db)")
+    problem = ON_INACTIVE_STORAGE.format("VM 101 (db)")
+    assert client.get_overview().attention[0] == problem.replace("with", "(last known status) with")
 
 
 @pytest.mark.parametrize("set_status", [set_machine, set_listed_vm], ids=["reported", "listed"])

@@ -61,6 +61,12 @@ def silence_guest_agent(vm_id: int) -> Override:
     return set_response(path, None, 500, "QEMU guest agent is not running")
 
 
+def silence_qemu(vm_id: int) -> Override:
+    """Let the QEMU of a VM on pve1 hang. Its status is then "running", without `running-qemu`."""
+    status = {"vmid": vm_id, "status": "running", "qmpstatus": "running"}
+    return set_response(f"/nodes/pve1/qemu/{vm_id}/status/current", status)
+
+
 def let_qemu_respond(recorded: Row) -> None:
     """Add `running-qemu`, which the older recordings omit, to a VM's status after the POST."""
     for row in recorded["after"]:

@@ -287,6 +287,8 @@ class Replay:
         state = next(
             (row["status"] for row in resources if row.get("id") == f"{kind}/{vm_id}"), None
         )
+        if machine and kind == "qemu" and machine["status"] != "stopped":
+            machine = machine | {"running-qemu": "10.0.2"}  # shows that QEMU responds
         return machine and machine | {"qmpstatus": state or machine["status"]}
 
     def _derive_disks(self, path: str) -> Row:
@@ -318,6 +320,8 @@ class Replay:
         if worst["status"] != 200:
             return worst
         rows = {str(row.get("upid", row)): row for entry in entries for row in entry["data"]}
+        if "source" not in query:  # by default, Proxmox lists only the ended tasks
+            rows = {upid: row for upid, row in rows.items() if row.get("endtime")}
         for param, field in (("typefilter", "type"), ("vmid", "id")):
             if value := query.get(param):
                 rows = {upid: row for upid, row in rows.items() if row.get(field) == value}

@@ -19,7 +19,7 @@ from src.transport.errors import CallCancelledError
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.cluster import drop_connection
 from tests.support.events import START, add_task_at
-from tests.support.faults import delay_response
+from tests.support.faults import delay_response, silence_qemu
 from tests.support.overrides import (
     ETHERNET,
     build_file_system,
@@ -36,7 +36,11 @@ LOCKED = "a backup can pause the guest's writes, so its addresses and disk usage
 ADDRESSES = "/nodes/pve1/qemu/100/agent/network-get-interfaces"
 FILE_SYSTEMS = "/nodes/pve1/qemu/100/agent/get-fsinfo"
 NAS = {"storage": "share", "type": "nfs", "server": "10.9.9.9", "content": "images"}
-HUNG_START = add_task_at(0, "qmstart", 100, status="start failed: got timeout")
+HUNG_START = (
+    add_task_at(0, "qmstart", 100, status="start failed: got timeout"),
+    set_machine("qemu/100", uptime=NOW - START),
+    silence_qemu(100),
+)
 
 
 class LockingCluster(ChangingCluster):
@@ -86,7 +90,7 @@ CALLS = {  # the recording, and the call
         list_machines(node="pve1"),
     ),
     "failed start": (
-        lambda: healthy_recording(HUNG_START, set_machine("qemu/100", uptime=NOW - START)),
+        lambda: healthy_recording(*HUNG_START),
         lambda: new_client().get_overview(),
     ),
     "--check": (lambda: healthy_recording(run_only_vms(3)), run_check),

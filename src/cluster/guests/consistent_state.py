@@ -4,6 +4,7 @@ A status is *outdated* if the guest's last successful start, stop, pause or resu
 leaves another one, and pvestatd's report is not newer than that task. A current guest list shows
 whether a process exists, but not QEMU's state. It therefore settles only that a guest is stopped,
 or is running after a stop. An outdated status is read again, and is unknown without a response.
+A VM's response counts only if its QEMU has responded too, or if it reveals an unexpected process.
 
 A state is *unexplained* if it looks like a crash or a stale lock. An action between two responses
 can cause that, so the tasks are read again, and so is the status just after a task.
@@ -13,7 +14,9 @@ Known limits:
 - Only guests whose list the call has requested can be outdated.
 - A report whose age cannot be read counts as five minutes old. Without Sys.Audit, a VM that froze
   just after its start is therefore unknown if its status hangs.
-- A status's timeout includes its wait in the queue, so with dozens of slow ones, some are unknown.
+- A status's timeout includes its wait in the node's queue of two. Behind two slow statuses, the
+  node's other outdated guests are therefore unknown.
+- Each call has its own queues, so overlapping lists can still delay a power action.
 - After a wait for a hung node, every status has only the reader's grace of one second.
 """
 
@@ -21,10 +24,8 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from ...models import Machine, ProxmoxError
-from ...text.formatting import group_by
 from ...text.times import MINUTE
-from ...transport.endpoint import DETAIL_TIMEOUT, Endpoint
-from ...transport.errors import is_unanswered
+from ...transport.errors import build_timeout_error, is_unanswered
 from ...transport.pvestatd import REPORT_INTERVAL, REPORT_LIFETIME
 from ...transport.reader import OPTIONAL_NODE_STATUS, ClusterReader
 from ...transport.values import parse_int
@@ -38,6 +39,7 @@ from ..tasks.task_lists import (
     TYPES_LEAVING_MACHINE_STOPPED,
     TaskHistory,
     fetch_history,
+    fetch_later_tasks,
     once_per_call,
 )
 from .machines import (
@@ -45,6 +47,7 @@ from .machines import (
     build_live_status_endpoint,
     fetch_machines_with_tasks,
     find_guest_list,
+    is_qemu_silent,
     parse_live_status,
 )
 
@@ -55,9 +58,6 @@ STATUS_AFTER_TASK = {
     **dict.fromkeys(TYPES_LEAVING_MACHINE_STOPPED, "stopped"),
     "qmpause": "paused",
 }
-# For each node. A guest should not wait behind a hung one, but hundreds of requests at once would
-# hold up logins and power actions.
-MAX_UNTHROTTLED_STATUSES = 10
 
 
 def fetch_machines_and_history(
@@ -79,7 +79,7 @@ def fetch_machines_and_history(
     history = fetch_history(reader, nodes, horizon)
     result = fetch_machines_with_tasks(reader, machines, history)
     if any(_probe_doubtful(history, m) for m in result if m.vm_id in examined_ids):
-        later_tasks = reader.derive(_fetch_later_tasks)
+        later_tasks = reader.derive(fetch_later_tasks)
         if later_tasks != reader.fetch_list(CLUSTER_TASKS):
             history = fetch_history(reader, nodes, horizon, later_tasks)
             result = fetch_machines_with_tasks(reader, machines, history)
@@ -92,10 +92,6 @@ def _probe_doubtful(history: TaskHistory, machine: Machine) -> bool:
         or _probe_stopped_without_runs(history, machine)
         or probe_outdated(history, machine)
     )
-
-
-def _fetch_later_tasks(reader: ClusterReader) -> list[Task]:
-    return ClusterReader(reader.api, DETAIL_TIMEOUT).fetch_list(CLUSTER_TASKS)
 
 
 def _correct_statuses(
@@ -111,14 +107,18 @@ def _correct_statuses(
     for machine in machines:
         is_unexplained = machine.vm_id in examined_ids and _probe_unexplained(history, machine)
         if is_unexplained and (node := _find_node_of_recent_task(history, machine)):
-            # A migration ends with a start on its target.
-            asked[machine.vm_id] = replace(machine, node=node)
+            # A migration ends with a start on its target. Without the lock, it has left its source.
+            is_migrating = machine.lock == "migrate"
+            asked[machine.vm_id] = replace(machine, node=node) if is_migrating else machine
         elif machine.vm_id in wanted_ids and _probe_worth_asking(history, machine):
             asked[machine.vm_id] = machine
     responses = _fetch_statuses(history.reader, list(asked.values()))
     result = []
     for machine in machines:
         response = responses.get(machine.vm_id)
+        needs_qemu_state = machine.runs or machine.vm_id in outdated_ids
+        if needs_qemu_state and isinstance(response, dict) and is_qemu_silent(machine, response):
+            response = build_timeout_error()
         if isinstance(response, dict):
             result.append(_apply_status(history, asked[machine.vm_id], response))
         elif machine.vm_id in outdated_ids:
@@ -230,35 +230,14 @@ def _probe_worth_asking(history: TaskHistory, machine: Machine) -> bool:
 def _fetch_statuses(reader: ClusterReader, machines: list[Machine]) -> Statuses:
     """Fetch the machines' own statuses. A VM can hang alone, so this records no timeout of a node.
 
-    A node that has not listed its machines may hang, so one request tests it first.
+    They go through each node's queue, which leaves a worker for logins and power actions.
     """
-    endpoints = _build_status_endpoints(machines)
-    asked_ids = [machine.vm_id for machine in machines if machine.live]
-    unlisted = group_by((m for m in machines if not m.live), lambda machine: machine.node)
-    groups = [[machine.vm_id for machine in group] for group in unlisted.values()]
-    reader.prefetch(*(endpoints[vm_id] for vm_id in asked_ids + [ids[0] for ids in groups]))
-    responses: Statuses = {}
-    for ids in groups:
-        response = reader.fetch_unrecorded(endpoints[ids[0]])
-        if is_unanswered(response):
-            responses |= dict.fromkeys(ids, response)
-        else:
-            reader.prefetch(*(endpoints[vm_id] for vm_id in ids))
-            asked_ids += ids
-    return responses | {vm_id: reader.fetch_unrecorded(endpoints[vm_id]) for vm_id in asked_ids}
-
-
-def _build_status_endpoints(machines: list[Machine]) -> dict[int, Endpoint[GuestStatus]]:
-    endpoints = {}
-    for group in group_by(machines, lambda machine: machine.node).values():
-        for position, machine in enumerate(group):
-            endpoint = build_live_status_endpoint(machine)
-            endpoints[machine.vm_id] = replace(
-                endpoint,
-                timeout=endpoint.timeout if machine.live else DETAIL_TIMEOUT,
-                throttle_per_node=position >= MAX_UNTHROTTLED_STATUSES,
-            )
-    return endpoints
+    endpoints = {
+        machine.vm_id: replace(build_live_status_endpoint(machine), throttle_per_node=True)
+        for machine in machines
+    }
+    reader.prefetch(*endpoints.values())
+    return {vm_id: reader.fetch_unrecorded(endpoint) for vm_id, endpoint in endpoints.items()}
 
 
 def _apply_status(history: TaskHistory, machine: Machine, row: GuestStatus) -> Machine:

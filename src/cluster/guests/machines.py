@@ -27,6 +27,7 @@ from ..history.running_tasks import probe_runs_only_for_backup
 from ..parsing import GuestStatus, parse_machine
 from ..tasks.task_lists import TaskHistory
 from ..tasks.task_types import Operation
+from .starts import has_qemu_responded
 
 STATUS_GAP_LABEL = "live machine status"
 # The whole request fails if a machine migrates away while the node builds the list.
@@ -120,10 +121,27 @@ def find_guest_list(reader: ClusterReader, machine: Machine) -> Endpoint[list[Gu
     return endpoint if reader.has_requested(endpoint, machine.node) else None
 
 
+def is_qemu_silent(machine: Machine, status: GuestStatus) -> bool:
+    """Whether a VM's status/current says "running" only because the VM has a process.
+
+    `vmstatus` falls back to that state if QEMU does not respond within 3 s.
+    """
+    is_running = machine.type == "qemu" and status.get("qmpstatus") == "running"
+    return is_running and not has_qemu_responded(status)
+
+
+def peek_qemu_state(reader: ClusterReader, vm: Machine) -> str | None:
+    """Return the state in a VM's own status, if this call has read one that shows it."""
+    endpoint = build_live_status_endpoint(vm)
+    status = reader.peek(endpoint) if reader.has_requested(endpoint) else None
+    if status is None or is_qemu_silent(vm, status):
+        return None
+    return parse_live_status(status, vm).status
+
+
 def probe_old_qemu_state(reader: ClusterReader, vm: Machine) -> bool:
     """Whether a state such as `paused` rests on an overdue report of pvestatd."""
-    live_status = build_live_status_endpoint(vm)
-    if reader.has_requested(live_status) and reader.peek(live_status) is not None:
+    if peek_qemu_state(reader, vm):
         return False
     # A plain list does not wait for the node's status.
     return reader.has_requested(NODE_STATUS, vm.node) and reader.pvestatd.probe_overdue(vm.node)

@@ -82,10 +82,11 @@ def parse_task_index(data: object) -> NodeTaskIndex:
     return NodeTaskIndex(by_vm_id, since, failed, next(joins, 0), update_times)
 
 
-# All running tasks, and the last 25 finished tasks of each node, including offline nodes.
+# For each node, even an offline one: all running tasks, and as many of the finished tasks that
+# started last as fit into 25 rows (`active_workers` in PVE/RESTEnvironment.pm).
 CLUSTER_TASKS: Endpoint[list[Task]] = Endpoint("cluster/tasks", "tasks", parse=parse_tasks)
 # A node usually retains its last 500 to 1,200 tasks. Tasks that are newer than a cached response
-# are in CLUSTER_TASKS, unless more than 25 have finished since.
+# are in CLUSTER_TASKS, unless they no longer fit there.
 NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
     "nodes/{node}/tasks?source=all&limit=2000",
     "older tasks and backups",
@@ -93,6 +94,8 @@ NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
     cache_ttl=Ttl.NODE_TASKS,
     parse=parse_task_index,
 )
+ENDED_NODE_TASKS = Endpoint("nodes/{node}/tasks?limit=500", NO_GAP, parse=parse_tasks)
+RECENT_TASK_AGE = 20  # seconds; more than the age of a cached NODE_TASKS
 
 
 def once_per_call[K: Hashable, T](
@@ -270,6 +273,21 @@ def fetch_history(
     waiting = [task for task, log in logs.items() if log.is_waiting]
     indexes = _fetch_indexes(reader, nodes)
     return TaskHistory(reader, recent, indexes, waiting, horizon)
+
+
+def fetch_later_tasks(reader: ClusterReader) -> list[Task]:
+    """Read /cluster/tasks again, and add the ended tasks that a busy node may have dropped."""
+    later = ClusterReader(reader.api, DETAIL_TIMEOUT)
+    listed = later.fetch_list(CLUSTER_TASKS)
+    since = reader.now - RECENT_TASK_AGE
+    quiet_nodes = {task.node for task in listed if 0 < task.end_time < since}
+    busy_nodes = {task.node for task in listed}.intersection(reader.online) - quiet_nodes
+    ended = {
+        task.upid: task
+        for node, task in later.fetch_node_rows(ENDED_NODE_TASKS, sorted(busy_nodes))
+        if task.node == node  # an old task carries the name that the node had before a rename
+    }
+    return [*(task for task in listed if task.upid not in ended), *ended.values()]
 
 
 def fetch_node_history(reader: ClusterReader, nodes: Collection[str]) -> TaskHistory:

@@ -59,6 +59,7 @@ from ..sections import (
     format_problems,
     record_missing_privileges,
     record_optional_timeouts,
+    record_unknown_qemu_states,
 )
 from .node_usage import ClusterUsage, fetch_cluster_usage, fetch_figures_over_time
 
@@ -114,6 +115,8 @@ def list_infrastructure(
     if guest_checks.has_read_guests:
         with record_errors_as_unchecked(reader, "which guests use a storage"):
             findings = fetch_findings_with_space_users(context, findings)
+    with record_errors_as_unchecked(reader, "machines"):
+        record_unknown_qemu_states(reader, context.fetch_machines())
     findings = sorted(findings + guest_checks.findings, key=lambda finding: finding.severity)
     api.raise_if_cancelled()
 

@@ -1,7 +1,7 @@
 """The filters of list_machines, and notes about machines that the filters leave out."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from string import punctuation
@@ -80,9 +80,17 @@ class Filters:
         """Return the machines that pass the node filter."""
         return [machine for machine in machines if self.node in (None, machine.node)]
 
-    def select_ids(self, machines: Iterable[Machine]) -> set[int]:
-        """Return the IDs of the machines that pass all filters."""
-        return {machine.vm_id for machine in self.select_on_node(machines) if self.match(machine)}
+    def select_ids(self, machines: Iterable[Machine], owner_ids: Collection[int] = ()) -> set[int]:
+        """Return the IDs of the machines that pass all filters.
+
+        The machines in `owner_ids` have the address in the name filter, and so pass that filter.
+        """
+        without_name = replace(self, name=None)
+        return {
+            machine.vm_id
+            for machine in self.select_on_node(machines)
+            if (without_name if machine.vm_id in owner_ids else self).match(machine)
+        }
 
     def match(self, machine: Machine) -> bool:
         """Return True if a machine passes the status, name, tag and pool filters."""

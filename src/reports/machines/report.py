@@ -42,12 +42,14 @@ from ..sections import (
     format_events,
     format_problems,
     record_missing_privileges,
+    record_unknown_qemu_states,
 )
 from .details.activity import fetch_destroyed_machines
 from .details.addresses import describe_missing_addresses
 from .filters import (
     MAX_MACHINES_WITH_DEFAULT_DETAILS,
     MAX_MACHINES_WITH_REQUESTED_DETAILS,
+    QEMU_STATES,
     Filters,
     describe_filter_caveats,
     suggest_alternatives,
@@ -87,6 +89,7 @@ def list_machines(
     if selection.shown or filters.whole_node:
         details.merge(fetch_details(selection))
     selection = selection.with_details(details)
+    record_unknown_qemu_states(reader, _list_machines_without_details(selection))
     usages = (machine.usage for machine in selection.shown)
     figures = details.peaks + details.load_causes + details.load
     details.notes += describe_rates(usages, figures, details.resolution)
@@ -99,6 +102,15 @@ def list_machines(
         record_missing_privileges(reader, "/vms")
     api.raise_if_cancelled()
     return _build_report(selection, details)
+
+
+def _list_machines_without_details(selection: Selection) -> list[Machine]:
+    """Return the rows of a list without details, or the machines that a QEMU state may match."""
+    filters = selection.filters
+    if filters.status in QEMU_STATES:
+        running_ids = replace(filters, status="running").select_ids(selection.all_machines)
+        return [machine for machine in selection.all_machines if machine.vm_id in running_ids]
+    return [] if selection.is_detailed else selection.shown
 
 
 def _build_report(selection: Selection, details: Details) -> MachineReport:
@@ -234,9 +246,11 @@ def _fetch_selection(
     """
     machines = _fetch_all_machines(reader, filters.node)
     filters = filters.choose_between_name_and_id(machines)
-    machines, history = _fetch_corrected_machines(reader, filters, machines, period, wants_details)
-    address_owners, notes = _fetch_address_matches(reader, filters, machines)
-    shown_ids = address_owners | filters.select_ids(machines)
+    owner_ids, notes = _fetch_address_matches(reader, filters, machines)
+    machines, history = _fetch_corrected_machines(
+        reader, filters, machines, owner_ids, period, wants_details
+    )
+    shown_ids = filters.select_ids(machines, owner_ids)
     return Selection(reader, filters, machines, shown_ids, history, period, wants_details), notes
 
 
@@ -244,23 +258,23 @@ def _fetch_corrected_machines(
     reader: ClusterReader,
     filters: Filters,
     machines: list[Machine],
+    owner_ids: set[int],
     period: Span | None,
     wants_details: bool,
 ) -> tuple[list[Machine], TaskHistory]:
     """Fetch as many tasks as the list needs, and apply them to the machines."""
-    is_address = parse_ip(filters.name) or parse_mac(filters.name)  # any machine may have it
-    known_filters = replace(filters, name=None) if is_address else filters
-    candidate_ids = replace(known_filters, status=None).select_ids(machines)
+    candidate_ids = replace(filters, status=None).select_ids(machines, owner_ids)
     candidates = [machine for machine in machines if machine.vm_id in candidate_ids]
     excluded_ids = {machine.vm_id for machine in machines} - candidate_ids
-    examined_ids = known_filters.select_ids(candidates)
-    length = len(filters.select_ids(candidates))
+    examined_ids = filters.select_ids(candidates, owner_ids)
+    length = len(examined_ids)
     while True:
         nodes, horizon = _choose_tasks(reader, filters, machines, period, wants_details, length)
         corrected, history = fetch_machines_and_history(
             reader, machines, examined_ids, nodes, horizon, excluded_ids
         )
-        corrected_length = len(filters.select_ids(m for m in corrected if m.vm_id in candidate_ids))
+        candidates = [machine for machine in corrected if machine.vm_id in candidate_ids]
+        corrected_length = len(filters.select_ids(candidates, owner_ids))
         if corrected_length >= length:
             return corrected, history
         length = corrected_length  # a shorter list can need more tasks
@@ -311,14 +325,29 @@ def _fetch_address_matches(
 
     Return their IDs, and if there are none, notes on the machines whose addresses are unknown.
     """
+    if not (parse_ip(filters.name) or parse_mac(filters.name)):
+        return set(), []
     other_filters = replace(filters, name=None)
-    candidates = list(filter(other_filters.match, filters.select_on_node(machines)))
+    possible_ids = replace(other_filters, status=None).select_ids(machines)
+    possible = _correct_halted_vms(reader, [m for m in machines if m.vm_id in possible_ids])
+    candidates = list(filter(other_filters.match, possible))
     owners, responses = fetch_machines_with_address(reader, candidates, filters.name)
     notes = []
     if responses and not owners:
         unknown = [m for m in candidates if not isinstance(responses.get(m.vm_id), tuple)]
         notes = describe_missing_addresses(unknown, responses)
     return {machine.vm_id for machine in owners}, notes
+
+
+def _correct_halted_vms(reader: ClusterReader, machines: list[Machine]) -> list[Machine]:
+    """Let a search ask the VMs that run again. Examining every guest could use up its time."""
+    halted = {machine.vm_id: machine for machine in machines if machine.is_halted}
+    if not halted:
+        return machines
+    nodes = {vm.node for vm in halted.values()}
+    corrected, _ = fetch_machines_and_history(reader, list(halted.values()), halted, nodes, 0)
+    by_id = {vm.vm_id: vm for vm in corrected}
+    return [by_id.get(machine.vm_id, machine) for machine in machines]
 
 
 def summarize_machine_details(machines: list[Machine]) -> list[str]:

@@ -1,5 +1,7 @@
 """Test the status of a machine that a task has changed since pvestatd's last report."""
 
+import re
+
 import pytest
 
 from src.cluster.guests.consistent_state import fetch_machines_and_history
@@ -8,15 +10,16 @@ from src.cluster.tasks.task_lists import TaskHistory
 from src.transport.failover import open_reader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_task_at
-from tests.support.faults import delay_response
+from tests.support.faults import delay_response, silence_qemu
 from tests.support.overrides import (
-    NODES,
+    ensure_response,
     set_machine,
     set_resource,
     set_response,
     set_row,
     set_storage,
 )
+from tests.support.replay import record_requests
 from tests.support.request_queues import limit_request_queues
 from tests.support.scenarios import NOW, healthy_recording, put_under_ha
 from tests.support.tasks import DAY
@@ -30,6 +33,18 @@ MISSING_LISTS = pytest.mark.parametrize("fault", [FAILED_LIST, HUNG_LIST], ids=[
 SKIPPED_GUEST_CHECKS = "disk usage inside VMs, frozen VMs"
 REPORTED_STOPPED = set_resource("qemu/100", status="stopped", uptime=0)
 STOPPED = set_machine("qemu/100", status="stopped", uptime=0)
+OWN_ADDRESS = set_response(
+    f"{VMS}/100/agent/network-get-interfaces", {"result": [{"name": "eth0", "inet": "192.0.2.77"}]}
+)
+NO_REPORT = (
+    set_row("/nodes", "node", "pve1", status="unknown"),
+    set_resource("qemu/100", status="unknown"),
+)
+QEMU_STATES_GAP = (
+    "whether VMs shown as running are paused or in io-error on pve1: pvestatd has no report; use "
+    "list_machines with status=running, details=true, for up to 100 machines at a time"
+)
+ENDED_TASKS = "/nodes/pve1/tasks?limit=500"
 STOP_WARNING = "WARNING: VM 100 (web) on pve1"
 
 
@@ -60,6 +75,8 @@ def add_task(task_type, seconds_ago=100, vm_id=100, **options):
 
 def set_live_status(status, vm_id=100, node="pve1", seconds=0, **fields):
     row = {"vmid": vm_id, "status": "stopped" if status == "stopped" else "running", **fields}
+    if status != "stopped":
+        row["running-qemu"] = "10.0.2"
     response = {"status": 200, "data": row | {"qmpstatus": status}, "seconds": seconds}
     path = f"/nodes/{node}/qemu/{vm_id}/status/current"
     return lambda recorded: recorded["before"].update({path: response})
@@ -86,6 +103,12 @@ def list_status_requests(cluster):
     return [
         e for e in cluster.exchanges if e.path.endswith("/status/current") and "/nodes/" in e.path
     ]
+
+
+def count_first_requests(cluster):
+    """Count the requests for a status that were sent before the first one was answered."""
+    requests = list_status_requests(cluster)
+    return sum(request.sent < requests[0].answered for request in requests)
 
 
 def fetch_statuses(**filters):
@@ -368,9 +391,7 @@ def test_a_failed_status_is_a_gap_although_the_list_works(start_cluster):
 
 
 def test_a_search_by_address_goes_by_the_corrected_status(start_cluster):
-    interfaces = {"result": [{"name": "eth0", "inet": "192.0.2.77"}]}
-    agent = set_response(f"{VMS}/100/agent/network-get-interfaces", interfaces)
-    resumed = set_resource("qemu/100", status="paused"), add_task("qmresume"), agent
+    resumed = set_resource("qemu/100", status="paused"), add_task("qmresume"), OWN_ADDRESS
     start_cluster(*resumed, set_live_status("running"))
     assert fetch_statuses(name="192.0.2.77") == {100: "running"}
     start_cluster(*resumed)
@@ -430,32 +451,29 @@ def test_one_hung_vm_does_not_end_the_checks_inside_the_guests(start_cluster):
     assert cluster.requests_to(f"{VMS}/112/status/current")
 
 
-def test_listed_guests_are_asked_at_once_and_may_take_five_seconds(start_cluster):
-    hung = add_vms(range(500, 505), "paused", "qmresume", seconds=60)
-    cluster = start_cluster(*hung, *add_vms([505], "paused", "qmresume", seconds=4.5))
+@pytest.mark.parametrize("faults", [[], [FAILED_LIST]], ids=["listed", "unlisted"])
+def test_one_hung_vm_makes_no_neighbour_unknown(start_cluster, monkeypatch, faults):
+    hung = add_vms([500], "paused", "qmresume", seconds=60)
+    cluster = start_cluster(*hung, *add_vms([501, 502], "paused", "qmresume", seconds=2.2), *faults)
+    limit_request_queues(monkeypatch, cluster.clock)
     statuses = fetch_statuses()
-    assert [statuses[vm_id] for vm_id in range(500, 506)] == ["unknown"] * 5 + ["running"]
-    assert len({request.sent for request in list_status_requests(cluster)}) == 1
-    assert cluster.clock.now < 6
+    assert [statuses[vm_id] for vm_id in (500, 501, 502)] == ["unknown", "running", "running"]
 
 
-def test_one_unlisted_guest_per_node_is_asked_first(start_cluster):
-    failed_lists = (set_response(f"/nodes/{node}/qemu", None, 500) for node in NODES)
-    cluster = start_cluster(
-        *add_vms(range(500, 505), "paused", "qmresume", seconds=4),
-        *add_vms(range(600, 605), "paused", "qmresume", "pve2", seconds=4),
-        *add_vms(range(700, 705), "paused", "qmresume", "pve3", seconds=0.5),
-        *(set_row("/nodes", "node", node, uptime=10**6) for node in NODES),  # as in the UPIDs
-        *failed_lists,
-    )
-    statuses = fetch_statuses()
-    assert [statuses[vm_id] for vm_id in (504, 604, 704)] == ["unknown", "unknown", "running"]
-    assert len(list_status_requests(cluster)) == 1 + 1 + 5
-    assert cluster.clock.now < 4
+def test_slow_statuses_leave_a_node_one_worker(start_cluster, monkeypatch):
+    cluster = start_cluster(*add_vms(range(500, 512), "paused", "qmresume", seconds=3))
+    limit_request_queues(monkeypatch, cluster.clock)
+    result = new_client().get_all_machines()
+    assert count_first_requests(cluster) == 2
+    statuses = [machine.status for machine in result.machines if 500 <= machine.vm_id < 512]
+    assert statuses == ["running"] * 2 + ["unknown"] * 10
+    assert "live machine status on pve1: no response in time" in result.notes[-1]
 
 
 @pytest.mark.parametrize("filters", [{"status": "stopped"}, {"status": "running"}, {}], ids=str)
-def test_reading_again_beside_a_hung_daemon_stays_within_the_calls_time(start_cluster, filters):
+def test_reading_again_beside_a_hung_daemon_stays_within_the_calls_time(
+    start_cluster, monkeypatch, filters
+):
     stopped_ids = range(500, 520)
     cluster = start_cluster(
         *add_vms(stopped_ids, "stopped", "qmstart", seconds=60),
@@ -464,10 +482,12 @@ def test_reading_again_beside_a_hung_daemon_stays_within_the_calls_time(start_cl
         set_row("/nodes", "node", "pve2", uptime=10**6),
         *hang_requests("pve1"),
     )
+    limit_request_queues(monkeypatch, cluster.clock)
     result = new_client().get_all_machines(**filters)
     assert "20 unknown" in result.summary
     assert "paused" not in result.summary
-    assert len([e for e in list_status_requests(cluster) if "/qemu/5" in e.path]) <= 1
+    on_hung_node = [e for e in list_status_requests(cluster) if "/qemu/5" in e.path]
+    assert sum(request.sent < cluster.clock.now for request in on_hung_node) <= 2
     assert round(cluster.clock.now) <= 13
 
 
@@ -511,12 +531,11 @@ def test_the_advice_on_a_reboot_ignores_the_unknown_guests_of_other_nodes(start_
     assert "may be running (status unknown)" not in notes
 
 
-def test_hundreds_of_statuses_are_not_requested_at_once(start_cluster, monkeypatch):
-    cluster = start_cluster(*add_vms(range(500, 600), "io-error", "qmresume", seconds=0.05))
+def test_hundreds_of_quick_statuses_pass_the_queue(start_cluster, monkeypatch):
+    cluster = start_cluster(*add_vms(range(500, 700), "io-error", "qmresume", seconds=0.02))
     limit_request_queues(monkeypatch, cluster.clock)
-    assert {fetch_statuses()[vm_id] for vm_id in (500, 599)} == {"running"}
-    requests = list_status_requests(cluster)
-    assert sum(request.sent < requests[0].answered for request in requests) == 10 + 2
+    statuses = fetch_statuses()
+    assert {statuses[vm_id] for vm_id in range(500, 700)} == {"running"}
 
 
 def test_many_hung_statuses_do_not_block_the_configurations(start_cluster, monkeypatch):
@@ -584,3 +603,186 @@ def test_a_guest_that_was_just_shut_down_has_no_address_conflict(
     )
     notes = str(new_client().get_all_machines(name="101", **filters).notes)
     assert ("VM 300 (db) on pve2 is running" in notes) is not is_stopped
+
+
+@pytest.mark.parametrize(
+    "state",
+    [[set_resource("qemu/100", status="io-error")], [REPORTED_STOPPED, FAILED_LIST]],
+    ids=["io-error", "stopped"],
+)
+def test_a_silent_qemu_leaves_an_outdated_status_unknown(start_cluster, state):
+    start_cluster(*state, add_task("qmstart"), silence_qemu(100))
+    result = new_client().get_all_machines()
+    assert result.machines[0].status == "unknown"
+    assert "live machine status on pve1: no response in time" in result.notes[-1]
+
+
+@pytest.mark.parametrize("tasks", [[], [add_task("qmsnapshot", 10)]], ids=["idle", "unexplained"])
+def test_a_silent_qemu_does_not_end_a_halted_state(start_cluster, tasks):
+    start_cluster(set_resource("qemu/100", status="io-error"), *tasks, silence_qemu(100))
+    result = new_client().get_all_machines(name="100")
+    assert result.machines[0].status == "io-error"
+    for problems in (result.notes, list_problems()):
+        assert "is in state io-error (last known status)" in str(problems)
+
+
+def test_a_silent_qemu_shows_that_a_vm_has_a_process(start_cluster):
+    failed_start = add_task("qmstart", 10, status="start failed: got timeout")
+    start_cluster(STOPPED, set_machine("qemu/100", lock="clone"), failed_start, silence_qemu(100))
+    assert fetch_statuses()[100] == "running"
+
+
+@pytest.mark.parametrize(("lock", "node"), [(None, "pve1"), ("migrate", "pve2")])
+def test_only_a_guest_with_the_lock_of_a_migration_is_asked_on_another_node(
+    start_cluster, lock, node
+):
+    migration = add_task_at(NOW - START - 100, "qmigrate", 100, "root@pam", node="pve2", seconds=95)
+    cluster = start_cluster(
+        set_resource("qemu/100", status="paused"),
+        set_machine("qemu/100", lock=lock),
+        add_task("qmstart", 98, user="root@pam"),
+        migration,
+        set_live_status("running"),
+        set_response("/nodes/pve2/qemu/100/status/current", None, 500),
+    )
+    assert fetch_statuses()[100] == ("unknown" if lock else "running")
+    assert [e.path for e in list_status_requests(cluster)] == [LIVE_STATUS.replace("pve1", node)]
+
+
+def shut_down_in_bulk(has_ended, died_id=None):
+    """Shut 30 VMs down at once. As in Proxmox, the node broadcasts only 25 ended tasks."""
+
+    def drop_tasks(recorded):
+        rows = ensure_response(recorded, "/cluster/tasks")["data"]
+        own = sorted((r for r in rows if r["node"] == "pve1"), key=lambda r: -r["starttime"])
+        kept = [row for row in own if "endtime" not in row] or own[:25]
+        rows[:] = [row for row in rows if row["node"] != "pve1"] + kept
+
+    state = {"status": "stopped", "uptime": 0} if has_ended else {"status": "running"}
+    for vm_id in range(500, 530):
+        yield from add_vms([vm_id], "running", "qmstart")
+        yield set_machine(f"qemu/{vm_id}", name=f"vm{vm_id}", **state)
+        yield set_live_status(state["status"], vm_id)
+        if vm_id != died_id:
+            yield add_task("qmshutdown", 1, vm_id, status="OK" if has_ended else None)
+    yield drop_tasks
+
+
+@pytest.mark.parametrize("died_id", [None, 529])
+def test_a_bulk_shutdown_that_overflows_the_clusters_tasks_shows_no_crash(start_cluster, died_id):
+    cluster = start_cluster(*shut_down_in_bulk(False, died_id), report_age=0)
+    client = new_client()
+    client.get_overview()
+    cluster.clock.sleep(3)
+    cluster.change_to(build_recording(*shut_down_in_bulk(True, died_id), report_age=0))
+    crashes = [line for line in client.get_overview().attention if "crash" in line]
+    assert re.findall(r"VM (\d+)", str(crashes)) == ([str(died_id)] if died_id else [])
+
+
+@pytest.mark.parametrize(
+    ("tasks", "count"),
+    [
+        ([add_task("qmsnapshot", 10)], 1),
+        ([add_task("qmsnapshot", 10), add_task("vncproxy", 100)], 1),
+        ([add_task("qmsnapshot", 10), add_task("qmsnapshot", 23)], 0),
+        ([add_task("vncproxy", 10)], 0),
+        ([add_task("qmsnapshot", 10), set_row("/nodes", "node", "pve1", status="offline")], 0),
+    ],
+    ids=["busy", "old console", "quiet", "only consoles", "offline"],
+)
+def test_only_a_busy_node_is_asked_for_its_ended_tasks(start_cluster, monkeypatch, tasks, count):
+    elsewhere = add_task("qmstart", 5000, 300, node="pve2")
+    frozen = set_resource("qemu/300", status="io-error")
+    urls = record_requests(monkeypatch)
+    cluster = start_cluster(set_response("/cluster/tasks", []), elsewhere, frozen, *tasks)
+    new_client().get_all_machines()
+    assert len(cluster.requests_to("/cluster/tasks")) == 2
+    assert [url.partition("/json")[2] for url in urls if "limit=500" in url] == [
+        ENDED_TASKS
+    ] * count
+
+
+def test_a_search_by_address_examines_only_halted_vms_and_the_owner(start_cluster):
+    cluster = start_cluster(
+        OWN_ADDRESS,
+        add_task("qmpause"),
+        set_live_status("paused"),
+        *add_vms([500], "paused", "qmresume"),
+        *add_vms(range(600, 605), "running", "qmpause", "pve2", seconds=60),
+        set_row("/nodes", "node", "pve2", uptime=10**6),  # as in the UPIDs
+    )
+    assert fetch_statuses(name="192.0.2.77") == {100: "paused"}
+    halted, owner = list_status_requests(cluster)
+    (query,) = cluster.requests_to(f"{VMS}/100/agent/network-get-interfaces")
+    assert (halted.path, owner.path) == (f"{VMS}/500/status/current", LIVE_STATUS)
+    assert halted.sent < query.sent < owner.sent
+    assert not fetch_statuses(name="192.0.2.77", status="running")
+
+
+def test_a_search_by_address_finds_a_vm_whose_halt_a_task_has_just_ended(start_cluster):
+    halted = set_resource("qemu/100", status="paused"), add_task("qmsnapshot", 10)
+    start_cluster(*halted, OWN_ADDRESS, set_live_status("running"))
+    assert fetch_statuses(name="192.0.2.77") == {100: "running"}
+
+
+@pytest.mark.parametrize(
+    ("filters", "has_gap"),
+    [
+        ({}, True),
+        ({"status": "io-error"}, True),
+        ({"status": "stopped"}, False),
+        ({"node": "pve2"}, False),
+        ({"name": "101"}, False),
+    ],
+    ids=str,
+)
+def test_a_list_says_that_a_node_without_a_report_hides_qemus_states(
+    start_cluster, filters, has_gap
+):
+    cluster = start_cluster(*NO_REPORT, set_live_status("io-error"))
+    assert (QEMU_STATES_GAP in str(new_client().get_all_machines(**filters).notes)) is has_gap
+    assert not [request for request in list_status_requests(cluster) if "pve1" in request.path]
+
+
+@pytest.mark.parametrize("filters", [{"name": "100"}, {"status": "running", "details": True}])
+def test_the_list_that_the_gap_advises_finds_the_state(start_cluster, filters):
+    start_cluster(*NO_REPORT, set_live_status("io-error"))
+    notes = str(new_client().get_all_machines(**filters).notes)
+    assert "CRITICAL: VM 100 (web) on pve1 is in state io-error" in notes
+    assert "shown as running" not in notes
+
+
+@pytest.mark.parametrize(
+    ("status", "details", "has_gap"),
+    [
+        (set_live_status("running"), False, True),
+        (set_live_status("running"), True, False),
+        (set_live_status("io-error"), True, True),
+        (silence_qemu(100), True, True),
+    ],
+    ids=["not asked", "confirmed", "contradicted", "silent"],
+)
+def test_the_overview_has_the_gap_unless_each_qemu_has_confirmed_its_state(
+    start_cluster, status, details, has_gap
+):
+    stopped = set_row("/nodes/pve1/services", "service", "pvestatd", **{"active-state": "inactive"})
+    start_cluster(*NO_REPORT, stopped, status)  # a hanging pvestatd ends the checks inside guests
+    assert (QEMU_STATES_GAP in new_client().get_overview(details=details).not_seen) is has_gap
+
+
+def test_a_node_with_a_report_has_no_gap_on_qemus_states(start_cluster):
+    start_cluster()
+    client = new_client()
+    assert "shown as running" not in str([client.get_overview(), client.get_all_machines().notes])
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_every_call_qualifies_an_unlisted_guest_on_an_inactive_storage(start_cluster, is_listed):
+    start_cluster(set_storage("local", "pve1", active=0), *([] if is_listed else [FAILED_LIST]))
+    for lines in (
+        new_client().get_overview().attention,
+        new_client().get_all_machines(node="pve1").notes,
+        new_client().get_all_storage().notes,
+    ):
+        (line,) = (line for line in lines if "with disks on inactive" in line)
+        assert ("running (last known status)" in line) is not is_listed

@@ -135,6 +135,8 @@ def add_guest(vm_id, guest, report_age, random):
         row = build_row(vm_id, "stopped" if guest.truth == "stopped" else "running")
         ensure_response(recorded, f"/nodes/pve1/{guest.kind}")["data"].append(row)
         status = row | {"qmpstatus": guest.truth} if guest.kind == "qemu" else row
+        if guest.kind == "qemu" and guest.truth != "stopped":
+            status["running-qemu"] = "10.0.2"
         response = (status,) if guest.has_own_status else (None, 500, "got timeout")
         set_response(f"/nodes/pve1/{guest.kind}/{vm_id}/status/current", *response)(recorded)
         for add_task in tasks:

@@ -16,7 +16,12 @@ from src.settings import Settings
 from src.transport.endpoints import RESOURCES
 from src.transport.failover import open_reader
 from tests.support.backup_nights import add_failed_backup, build_backup_recording
-from tests.support.faults import delay_response, set_network_changes, silence_guest_agent
+from tests.support.faults import (
+    delay_response,
+    set_network_changes,
+    silence_guest_agent,
+    silence_qemu,
+)
 from tests.support.overrides import set_machine, set_resource, set_response, set_row, set_vm_disks
 from tests.support.replay import ENVIRON, Replay, normalize_path
 from tests.support.scenarios import NOW
@@ -268,6 +273,7 @@ LATE_CLOCK = (
 HUNG_START = (
     set_resource("qemu/112", type="qemu", vmid=112, node="pve1", status="running", uptime=HOUR),
     add_finished_task_with_age("qmstart", 112, HOUR, "got timeout"),
+    silence_qemu(112),
     silence_guest_agent(112),
 )
 CONTAINER_WAITING_FOR_DISK_IO = set_row("/nodes/pve1/lxc", "vmid", 202, pressureiosome="61.00")

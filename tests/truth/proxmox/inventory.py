@@ -101,7 +101,10 @@ def render_guest(history: History, guest: Guest) -> Row:
 def render_guest_status(history: History, guest: Guest) -> Row:
     ha = {"managed": 1, "state": guest.ha_state} if guest.ha_state else {"managed": 0}
     row = render_guest(history, guest) | {"ha": ha}
-    return row | {"qmpstatus": find_qemu_status(guest)} if guest.kind == "qemu" else row
+    if guest.kind == "lxc":
+        return row
+    version = {"running-qemu": "10.0.2"} if row["status"] == "running" else {}
+    return row | version | {"qmpstatus": find_qemu_status(guest)}
 
 
 def render_config(guest: Guest) -> Row:

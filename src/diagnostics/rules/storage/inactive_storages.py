@@ -72,7 +72,7 @@ def check_inactive_storages(context: RuleContext) -> Iterator[Finding]:
     for name, group in sorted(group_by(inactive, lambda storage: storage.storage).items()):
         nodes = sorted(storage.nodes[0] for storage in group)
         matches = [server for server in servers if server.storage["storage"] == name]
-        is_reported = context.is_storage_list and not all(match.guest.live for match in matches)
+        is_reported = not all(match.guest.live for match in matches)
         text = join_present(
             f"Storage {quote(name)} ({group[0].type}) is inactive on {join_truncated(nodes)}.",
             _explain_isos(context, name, nodes),
@@ -271,7 +271,7 @@ def _check_machines_on_inactive_storages(
             storages = format_storage_names(name for _, names in affected for name in names)
             verb = inflect(affected, "is", "are")
             state = "running"
-            if context.is_storage_list and not all(machine.live for machine, _ in affected):
+            if not all(machine.live for machine, _ in affected):
                 state += LAST_KNOWN
             text = f"{machines} {verb} {state} with {noun} on inactive {storages}."
             yield Finding(Severity.CRITICAL, text, storages=lost)

@@ -2,7 +2,11 @@
 
 from dataclasses import replace
 
-from ....cluster.guests.machines import build_live_status_endpoint, parse_live_status
+from ....cluster.guests.machines import (
+    build_live_status_endpoint,
+    is_qemu_silent,
+    parse_live_status,
+)
 from ....cluster.history.running_tasks import probe_runs_only_for_backup
 from ....cluster.parsing import parse_ballooned_memory_used
 from ....models import Machine
@@ -25,6 +29,8 @@ def fetch_live_states(selection: Selection) -> Details:
         status = selection.reader.fetch_dict(build_live_status_endpoint(vm))
         if status.get("status") != "running":
             continue  # a stop since the tasks were read would look like a crash
+        if vm.is_halted and is_qemu_silent(vm, status):
+            continue
         live = replace(vm, status=parse_live_status(status, vm).status)
         is_off = probe_runs_only_for_backup(selection.history, live)
         details.update(vm, status=live.status, runs_only_for_backup=is_off)

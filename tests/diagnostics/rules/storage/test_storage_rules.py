@@ -96,6 +96,10 @@ def test_many_machines_on_an_inactive_storage_are_counted(monkeypatch: Patch) ->
         fail_shared_storage,
         set_row("/nodes/pve2/storage", "storage", "nas", content="images"),
         *(set_resource(f"qemu/{vm_id}", status="running") for vm_id in range(500, 540)),
+        *(
+            set_row("/nodes/pve2/qemu", "vmid", vm_id, status="running")
+            for vm_id in range(500, 540)
+        ),
     ]
     result, _ = run_scenario(infrastructure_scenario("", *overrides), monkeypatch)
     assert ': 40 machines are running with disks on inactive storage "nas".' in result.text
