@@ -28,7 +28,14 @@ from .gaps import DISK_QUERY_ADVICE, STILL_BEING_READ, GapLog
 from .permissions import has_privilege
 from .pvestatd import Pvestatd
 from .throttle import LOCALLY_SERVED_RRD_PATH, Throttle
-from .time_zone import CLUSTER_ZONE, NODE_TIME, ClusterZone, choose_time_zone
+from .time_zone import (
+    CLUSTER_ZONE,
+    NODE_TIME,
+    ClockTolerance,
+    ClusterZone,
+    choose_time_zone,
+    compute_clock_tolerance,
+)
 from .values import parse_bool, parse_int
 
 GRACE_TIMEOUT = 1.0  # seconds for a request that starts near or after the call's deadline
@@ -266,11 +273,12 @@ class ClusterReader:
         """Return when a node booted, in seconds since 1970, or 0 if that is unknown.
 
         The uptime comes from nodes/{node}/status if possible, because /nodes still reports the old
-        uptime for 15 s after a boot.
+        uptime for 15 s after a boot. If the node's clock lags, the time is earlier by that lag, so
+        that none of the boot's tasks precedes it.
         """
         status = self.fetch_dict(OPTIONAL_NODE_STATUS, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
-        return self.now - uptime if uptime else 0
+        return self.now - uptime - self.fetch_clock_tolerance(node).lag if uptime else 0
 
     def fetch_serving_node(self) -> str:
         """Return the node that we connect to, or "" if that is unknown."""
@@ -297,12 +305,24 @@ class ClusterReader:
     def _look_up_time_zone(self, nodes: list[str]) -> ClusterZone:
         """Query these nodes, or all online nodes if the list is empty."""
         endpoints = {node: NODE_TIME.for_node(node) for node in nodes or self.fetch_nodes()}
-        return choose_time_zone(self.fetch_many(endpoints))
+        before = self.api.now
+        responses = self.fetch_many(endpoints)
+        return choose_time_zone(responses, before, self.api.now)
 
     def fetch_time_zone(self) -> ClusterZone | ProxmoxError:
         """Return the cluster's time zone, or the error if the lookup fails."""
         timeout = min(DETAIL_TIMEOUT + GRACE_TIMEOUT, self.api.deadline - time.monotonic())
         return wait_for_result(self.prefetch_time_zone(), timeout)
+
+    def fetch_clock_offsets(self) -> Mapping[str, float]:
+        """Return the known offsets of the nodes' clocks. A power action does not wait for them."""
+        if self.api.is_power_action:
+            return {}
+        zone = self.derive(ClusterReader.fetch_time_zone)
+        return {} if isinstance(zone, ProxmoxError) else zone.clock_offsets
+
+    def fetch_clock_tolerance(self, node: str) -> ClockTolerance:
+        return compute_clock_tolerance(self.fetch_clock_offsets(), node)
 
     def get_cache_age(self, endpoint: Endpoint[Any], node: str = "") -> float | None:
         """Return the age of a response from the cache, in seconds. Otherwise return None.

@@ -1,4 +1,17 @@
-"""Determine the cluster's time zone, which is the most common time zone among its nodes."""
+"""Determine the cluster's time zone, which is the most common one, and how far each clock is off.
+
+A node's *offset* is how far its clock is ahead of the HTTP `Date`. It need not have held at a past
+event, so it is only a tolerance: it widens a comparison to anything from zero to its present value,
+and never changes a task's time.
+
+Known limits:
+
+- A clock that has been set right since an event still gives a false past, and times stay shifted.
+- A stop, a crash or a second migration within the offset of a migration can be misread. So can the
+  order of events on two nodes, such as a node's crash and HA's recovery of its guests.
+- An offline node has no offset, and the others' are cached for ten minutes.
+- If only a node's `time` hangs, the history waits up to 3 s for it.
+"""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -8,12 +21,14 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from ..models import ProxmoxError
 from ..text.sanitize import sanitize
-from ..text.times import MINUTE
+from ..text.times import HOUR, MINUTE
 from .cache import Ttl
 from .endpoint import DETAIL_TIMEOUT, Endpoint
 from .values import Number, parse_int
 
 UTC_NAMES = ("UTC", "Etc/UTC")
+MIN_CLOCK_OFFSET = 2  # seconds; both clocks are read in whole seconds
+MAX_CLOCK_OFFSET = 2 * HOUR  # a larger tolerance would let unrelated events explain each other
 
 
 class NodeTime(TypedDict, total=False):
@@ -25,11 +40,19 @@ class NodeTime(TypedDict, total=False):
 
 
 class ClusterZone(NamedTuple):
-    """The time zone of a cluster, and the nodes that are set to a different one."""
+    """The time zone of a cluster, and the nodes whose zone or clock differs."""
 
     name: str
     zone: tzinfo
     other_zones: dict[str, str]  # by node
+    clock_offsets: dict[str, float]  # in seconds, by node; negative for a clock that lags
+
+
+class ClockTolerance(NamedTuple):
+    """By how many seconds a node's tasks may be dated earlier or later than an uptime implies."""
+
+    lag: float
+    lead: float
 
 
 NODE_TIME: Endpoint[NodeTime] = Endpoint("nodes/{node}/time", "node clocks", DETAIL_TIMEOUT)
@@ -38,8 +61,13 @@ NODE_TIME: Endpoint[NodeTime] = Endpoint("nodes/{node}/time", "node clocks", DET
 CLUSTER_ZONE: Endpoint[ClusterZone] = Endpoint("time zone", cache_ttl=Ttl.TIME_ZONE)
 
 
-def choose_time_zone(results: Mapping[str, NodeTime | ProxmoxError]) -> ClusterZone:
-    """Choose the zone from each node's NODE_TIME. Raises ProxmoxError if no node reports one."""
+def choose_time_zone(
+    results: Mapping[str, NodeTime | ProxmoxError], before: float, after: float
+) -> ClusterZone:
+    """Choose the zone from each node's NODE_TIME. Raises ProxmoxError if no node reports one.
+
+    `before` and `after` are the times of the HTTP `Date` around those requests.
+    """
     responses = {
         node: result
         for node, result in results.items()
@@ -54,7 +82,27 @@ def choose_time_zone(results: Mapping[str, NodeTime | ProxmoxError]) -> ClusterZ
     name = Counter(local_names or names.values()).most_common(1)[0][0]
     response = next(responses[node] for node in names if names[node] == name)
     other_zones = {node: other for node, other in names.items() if other != name}
-    return ClusterZone(name, _parse_zone(name, response), other_zones)
+    offsets = {node: _parse_clock_offset(responses[node], before, after) for node in responses}
+    return ClusterZone(name, _parse_zone(name, response), other_zones, offsets)
+
+
+def _parse_clock_offset(response: NodeTime, before: float, after: float) -> float:
+    """Return how far a node's time lies outside the span in which it was read, or 0."""
+    time = parse_int(response.get("time"))
+    if time is None:
+        return 0
+    offset = time - min(max(time, before), after)
+    return offset if MIN_CLOCK_OFFSET <= abs(offset) <= MAX_CLOCK_OFFSET else 0
+
+
+def compute_clock_tolerance(offsets: Mapping[str, float], node: str) -> ClockTolerance:
+    """Allow for a node's own offset, and for one that all other nodes share.
+
+    A shared offset can mean that this node gives the `Date`, and that its clock has jumped since.
+    """
+    others = [offset for other, offset in offsets.items() if other != node] or [0]
+    own = offsets.get(node, 0)
+    return ClockTolerance(lag=-min(0, own, max(others)), lead=max(0, own, min(others)))
 
 
 def _parse_zone(name: str, response: NodeTime) -> tzinfo:

@@ -8,6 +8,7 @@ configuration is first written after the upgrade.
 """
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import takewhile
@@ -50,6 +51,7 @@ class Lifetime:
             A clone has no task of its own, so its lifetime starts when the ID became free.
         end: When the machine was destroyed. Infinite for the last lifetime of an ID.
         tasks: The machine's tasks, oldest first.
+        clock_offsets: How far each node's clock is ahead now, as `transport/time_zone` explains.
         deletion: The task that destroyed the machine, if it is on record.
     """
 
@@ -57,6 +59,7 @@ class Lifetime:
     start: float
     end: float
     tasks: list[Task]
+    clock_offsets: Mapping[str, float]
     deletion: Task | None = None
 
     @property
@@ -99,15 +102,31 @@ class Lifetime:
     def migration_by_step(self) -> dict[Task, Task]:
         """The migration that each task on a migration's target node belongs to."""
         return {
-            task: migration
+            step: migration
             for migration in self.tasks
             if migration.type in MIGRATION_TYPES
-            for task in self.tasks
-            if task.type in MIGRATION_STEP_TYPES
-            and task.node != migration.node
-            and task.is_by_root
-            and migration.start_time <= task.start_time <= (migration.end_time or math.inf)
+            for step in self._list_steps(migration)
         }
+
+    def _list_steps(self, migration: Task) -> list[Task]:
+        """Return root's tasks on other nodes during a migration, allowing for the nodes' clocks."""
+        candidates = [
+            task
+            for task in self.tasks
+            if task.type in MIGRATION_STEP_TYPES and task.node != migration.node and task.is_by_root
+        ]
+        exact = [task for task in candidates if _began_during(task, migration)]
+        offsets = self.clock_offsets
+        source_offset = offsets.get(migration.node, 0)
+        allowed = [
+            task
+            for task in candidates
+            if _began_during(task, migration, offsets.get(task.node, 0) - source_offset)
+            # A stop just after a successful migration is more likely a real one than a clean-up.
+            if task in exact or task.type in START_TYPES or not migration.succeeded
+        ]
+        # Of several starts, any could be the migration's, and the others HA's restarts.
+        return exact if sum(task.type in START_TYPES for task in allowed) > 1 else allowed
 
     @cached_property
     def request_by_task(self) -> dict[Task, Task]:
@@ -136,6 +155,12 @@ class Lifetime:
         return self.tasks[self.tasks.index(self.origin) :] if self.origin else self.tasks
 
 
+def _began_during(task: Task, other: Task, lead: float = 0) -> bool:
+    """Whether a task began during another, if its clock was ahead by anything from 0 to `lead`."""
+    earliest, latest = sorted((task.start_time, task.start_time - lead))
+    return other.overlaps(earliest, latest)
+
+
 def _has_sole_requester(earlier_tasks: list[Task]) -> bool:
     """Whether HA's stop after these tasks is known to be on behalf of the last user who asked.
 
@@ -155,6 +180,7 @@ def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
     The last lifetime belongs to the machine that has the ID now. It is returned even if the ID is
     free.
     """
+    offsets = history.reader.fetch_clock_offsets()
     lifetimes = []
     start: float = 0
     tasks: list[Task] = []
@@ -163,17 +189,17 @@ def list_lifetimes(history: TaskHistory, vm_id: int) -> list[Lifetime]:
         has_existed = operation and any(map(_proves_existence, tasks))
         if operation is Operation.CREATE:
             if has_existed:  # the deletion is not on record
-                lifetimes.append(Lifetime(vm_id, start, task.start_time, tasks))
+                lifetimes.append(Lifetime(vm_id, start, task.start_time, tasks, offsets))
             start = task.start_time
             tasks = []
         elif operation is Operation.RESTORE and lifetimes and not has_existed:
             start = task.start_time
         tasks.append(task)
         if operation is Operation.DESTROY:
-            lifetimes.append(Lifetime(vm_id, start, task.end_time, tasks, task))
+            lifetimes.append(Lifetime(vm_id, start, task.end_time, tasks, offsets, task))
             start = task.end_time
             tasks = []
-    return [*lifetimes, Lifetime(vm_id, start, math.inf, tasks)]
+    return [*lifetimes, Lifetime(vm_id, start, math.inf, tasks, offsets)]
 
 
 def _proves_existence(task: Task) -> bool:

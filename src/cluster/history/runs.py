@@ -8,6 +8,7 @@ narrows that time down.
 import math
 from bisect import bisect_left, bisect_right
 from enum import Enum, auto
+from functools import partial
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -125,11 +126,22 @@ def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
         return [*earlier, last._replace(end=max(now, last.start), ending=ending)]
     if last.node != machine.node:
         ending = Ending.UNKNOWN
-    elif _probe_restart_without_task(history, machine, last, started):
+    elif _probe_restart_by_each_clock(history, machine, last, started):
         ending = Ending.RESTARTED
     else:
         return runs
     return [*earlier, last._replace(end=started, ending=ending), Run(machine.node, started)]
+
+
+def _probe_restart_by_each_clock(
+    history: TaskHistory, machine: Machine, run: Run, time: float
+) -> bool:
+    """The uptime began at `time` by the call's clock, but the node's clock has dated the tasks."""
+    is_restart = partial(_probe_restart_without_task, history, machine, run)
+    if not is_restart(time):
+        return False
+    lag, lead = history.reader.fetch_clock_tolerance(machine.node)
+    return is_restart(time - lag) and is_restart(time + lead)
 
 
 def _probe_restart_without_task(

@@ -271,16 +271,17 @@ def fetch_earlier_stops(
     if len(runs) > MAX_EARLIER_STOPS:  # the line about a node's boot accounts for its machines
         runs = [(machine, run) for machine, run in runs if not _ends_at_boot(history, run)]
     stops = _fetch_stops(history, runs, timeframes)
-    return [stop for stop in stops if not _is_within_uptime(stop, history.reader.now)]
+    return [stop for stop in stops if not _probe_within_uptime(history, stop)]
 
 
-def _is_within_uptime(stop: Stop, now: float) -> bool:
+def _probe_within_uptime(history: TaskHistory, stop: Stop) -> bool:
     """Whether a machine has been up since before a supposed stop.
 
     During a backup, the start of a running VM ends with OK (`vm_start` in QemuServer.pm).
     """
     uptime = stop.machine.uptime
-    return bool(uptime and (stop.time or stop.run.end) > now - uptime + UPTIME_TOLERANCE)
+    tolerance = UPTIME_TOLERANCE + history.reader.fetch_clock_tolerance(stop.run.node).lead
+    return bool(uptime and (stop.time or stop.run.end) > history.reader.now - uptime + tolerance)
 
 
 def _ends_at_boot(history: TaskHistory, run: Run) -> bool:

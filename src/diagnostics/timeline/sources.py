@@ -58,7 +58,9 @@ def fetch_machine_entries(
     stop_entries = _build_stop_entries(scope, stops, losses)
     _add_recovered_machines(scope, losses, starts)
     node_entries = [e for e in node_entries if e not in losses or _needs_loss_entry(e)]
-    actions = attach_subtasks([*node_entries, *entries.values()])
+    actions = attach_subtasks(
+        [*node_entries, *entries.values()], scope.reader.fetch_clock_offsets()
+    )
     for entry in node_entries:  # a stop before the period would lack HA's start on another node
         entry.earlier_steps = [step for step in entry.subtasks if step.bounds[1] < scope.start]
         entry.subtasks = [step for step in entry.subtasks if step.bounds[1] >= scope.start]

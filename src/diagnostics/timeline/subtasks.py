@@ -7,7 +7,7 @@ SUBTASK_RULES recognises a subtask by its type, machine, node, user and start ti
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -90,7 +90,7 @@ SUBTASK_RULES = (
 get_start_time = attrgetter("time")
 
 
-def attach_subtasks(entries: list[Entry]) -> list[Entry]:
+def attach_subtasks(entries: list[Entry], clock_offsets: Mapping[str, float]) -> list[Entry]:
     """Attach each subtask to its parent action, and return the top-level entries in their order.
 
     A failed subtask is returned as well, because the timeline reports it on a separate line.
@@ -99,7 +99,7 @@ def attach_subtasks(entries: list[Entry]) -> list[Entry]:
     for rule in SUBTASK_RULES:
         if parents := _list_entries_without_parent(by_type, rule.parent_types):
             subtasks = _list_entries_without_parent(by_type, rule.subtask_types)
-            _attach_matching_subtasks(rule, parents, subtasks)
+            _attach_matching_subtasks(rule, parents, subtasks, clock_offsets)
     return [entry for entry in entries if not entry.parent or entry.failed]
 
 
@@ -112,7 +112,7 @@ def _list_entries_without_parent(
 
 
 def _attach_matching_subtasks(
-    rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry]
+    rule: SubtaskRule, parents: list[Entry], subtasks: list[Entry], offsets: Mapping[str, float]
 ) -> None:
     shared_field = attrgetter(rule.shared_field)
     is_single = rule.shared_field == MACHINE
@@ -122,12 +122,21 @@ def _attach_matching_subtasks(
         if not candidates or (is_single and parent.failed):
             continue
         first = bisect_left(candidates, parent.time - rule.before, key=get_start_time)
-        last = bisect_right(candidates, parent.end_time + rule.after, key=get_start_time)
+        end = parent.end_time + rule.after
+        # A machine's subtask can run on a node whose clock is ahead of the parent's.
+        leads = _compute_leads(offsets, parent.node) if is_single else {}
+        last = bisect_right(candidates, end + max(leads.values(), default=0), key=get_start_time)
         for subtask in candidates[first:last]:
-            if not subtask.parent and _meets_conditions(rule, parent, subtask):
+            is_in_time = subtask.time <= end + leads.get(subtask.node, 0)
+            if is_in_time and not subtask.parent and _meets_conditions(rule, parent, subtask):
                 attach_subtask(parent, subtask)
                 if is_single:
                     break
+
+
+def _compute_leads(offsets: Mapping[str, float], node: str) -> dict[str, float]:
+    """Return by how many seconds each node's clock is ahead of this node's, or 0 if it is not."""
+    return {other: max(offset - offsets.get(node, 0), 0) for other, offset in offsets.items()}
 
 
 def _meets_conditions(rule: SubtaskRule, parent: Entry, subtask: Entry) -> bool:
