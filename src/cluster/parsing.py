@@ -226,16 +226,22 @@ def _parse_memory(row: GuestStatus, resource: ResourceRow) -> tuple[int | None, 
     return used, on_node if on_node - used >= min_difference else None
 
 
-def parse_ballooned_memory_used(status: GuestStatus, vm: Machine, size: int) -> int | None:
-    """Return what a ballooned VM uses of its current `size`, or None if that is unknown.
+def counts_balloon_as_used(status: GuestStatus, size: int) -> bool:
+    """Whether a ballooned VM reports more memory in total than its current `size`.
 
     Linux subtracts the balloon from its total memory, but Windows counts it as used memory.
     """
     free = parse_int(status.get("freemem"))
+    return free is not None and (parse_int(status.get("mem")) or 0) + free > size
+
+
+def parse_ballooned_memory_used(status: GuestStatus, vm: Machine, size: int) -> int | None:
+    """Return what a ballooned VM uses of its current `size`, or None if that is unknown."""
+    free = parse_int(status.get("freemem"))
     used = vm.memory_used
     if free is None and not vm.memory_on_node:
         return None  # the only figure may be that of the process
-    if free is not None and (parse_int(status.get("mem")) or 0) + free > size:
+    if free is not None and counts_balloon_as_used(status, size):
         used = size - free
     # The guest's report can be older than the balloon's size.
     return used if used is not None and 0 <= used <= size else None

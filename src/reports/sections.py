@@ -7,17 +7,15 @@ from datetime import timezone
 from typing import NamedTuple, Self
 from zoneinfo import available_timezones
 
-from ..cluster.guests.machines import peek_qemu_state
 from ..diagnostics.rules.base import Finding, Severity
 from ..diagnostics.timeline.phrases import QUOTED_ERROR
-from ..models import Event, Machine, ProxmoxError
+from ..models import Event, ProxmoxError
 from ..text.formatting import join_truncated
 from ..text.sanitize import sanitize
 from ..transport.endpoint import DEFAULT_GAP_LABEL
 from ..transport.endpoints import PERMISSIONS
 from ..transport.reader import ClusterReader
 from ..transport.time_zone import UTC_NAMES
-from .machines.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
 
 MAX_FINDING_CHARS = 3_000  # a finding about space can name over 30 machines
 NUMBER = re.compile(r"\d+")
@@ -29,11 +27,6 @@ NOT_CHECKED = "Not checked"
 FIXED_OFFSET_REMARK = (
     "so all times use the current offset, even those before a clock change; to fix this, install "
     "or update the Python package tzdata"
-)
-QEMU_STATES_GAP_LABEL = "whether VMs shown as running are paused or in io-error"
-NO_REPORT = (
-    "pvestatd has no report; use list_machines with status=running, details=true, for up to "
-    f"{MAX_MACHINES_WITH_REQUESTED_DETAILS} machines at a time"
 )
 # If the token lacks the privilege on one of these paths, Proxmox omits rows without an error.
 PRIVILEGE_AND_HIDDEN_DATA_BY_PATH = {
@@ -172,18 +165,6 @@ def record_missing_privileges(reader: ClusterReader, *paths: str) -> None:
         if reader.probe_lacks_privilege(path, privilege):
             hidden = f"{subject} that may be hidden" if path in PARTLY_VISIBLE_PATHS else subject
             reader.gaps.add(hidden, f"the token needs {privilege} on {path}")
-
-
-def record_unknown_qemu_states(reader: ClusterReader, machines: Iterable[Machine]) -> None:
-    """Record a gap for the running VMs of a node without a report, unless QEMU has confirmed them.
-
-    The guest lists lack QEMU's states. Asking each VM could take such a node's last workers.
-    """
-    reporting = reader.reporting
-    for vm in machines:
-        is_unreported = vm.type == "qemu" and vm.status == "running" and vm.node not in reporting
-        if is_unreported and peek_qemu_state(reader, vm) != "running":
-            reader.gaps.add(QEMU_STATES_GAP_LABEL, NO_REPORT, vm.node)
 
 
 def explain_empty_list(reader: ClusterReader, path: str) -> list[str]:

@@ -80,6 +80,7 @@ REFUSALS = {
     ),
     "a start": Refusal("stop", "in progress", (run_task("qmstart"),), unchecked=OWN_TASKS),
     "HA is frozen": Refusal("shutdown", "freeze", (set_ha_state("freeze"),)),
+    "HA is frozen, despite force": Refusal("stop", "freeze", (set_ha_state("freeze"),)),
     "HA is frozen, and it is hibernated": Refusal(
         "start", "freeze", (*HIBERNATED, set_ha_state("freeze"))
     ),

@@ -129,3 +129,12 @@ def test_ha_is_not_said_to_be_moving_a_machine_of_a_removed_node(ask, state):
     text = ask(orphan, tool="start_machine", expect=Outcome.ERROR, vm_id=401, node="pve9").text
     assert "Node pve9 is no longer in the cluster, and HA may move VM 401" in text
     assert "HA does not move a guest that Datacenter > HA shows as disabled or in state" in text
+
+
+def test_only_the_files_of_a_removed_nodes_guests_without_ha_are_to_be_moved(ask):
+    text = ask(
+        set_resource("qemu/401", node="pve9", status="unknown", hastate="started"),
+        set_resource("qemu/950", type="qemu", vmid=950, node="pve9", status="unknown"),
+    ).text
+    assert "move /etc/pve/nodes/pve9/qemu-server/950.conf to the matching" in text
+    assert "401.conf" not in text

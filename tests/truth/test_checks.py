@@ -142,7 +142,7 @@ TRUE_AND_FALSE = {
     "exit": [event(6, f"VM 100 (db-01) {v}") for v in ("was shut down", "stopped without a task")],
     "HA": [note(f"HA {v} VM 100 (db-01) at 03:00.") for v in ("may have restarted", "restarted")],
     "cause": [machine(stopped_by=t) for t in ("shut down by bob@pve", "went down with the node")],
-    "no start": [machine(stopped_by=text) for text in (None, "no start is on record")],
+    "no start": [machine(stopped_by=text) for text in (None, "no successful start is on record")],
     "stop time": [machine(off_since=MIDNIGHT + hour * HOUR) for hour in (6, 8)],
     "silence": [
         machine(usage={"silence": silence})

@@ -173,10 +173,15 @@ def probe_no_enabled_job(reader: ClusterReader) -> bool:
     return not (reader.fetch_error(BACKUP_JOBS) or fetch_enabled_jobs(reader))
 
 
-def probe_job_may_write_to(reader: ClusterReader, storage: Storage) -> bool:
-    """Whether an enabled job may write to a storage. One that names none may write anywhere."""
-    return bool(reader.fetch_error(BACKUP_JOBS)) or any(
-        storage.shared or any(map(job.runs_on, storage.nodes))
+def fetch_possible_writers(reader: ClusterReader, storage: Storage) -> list[JobConfig]:
+    """Return the enabled jobs that may write to a storage, which include those that name none."""
+    return [
+        job
         for job in fetch_enabled_jobs(reader)
         if job.target.storage in (storage.storage, "")
-    )
+        if storage.shared or any(map(job.runs_on, storage.nodes))
+    ]
+
+
+def probe_job_may_write_to(reader: ClusterReader, storage: Storage) -> bool:
+    return bool(reader.fetch_error(BACKUP_JOBS) or fetch_possible_writers(reader, storage))

@@ -4,9 +4,10 @@ The API does not show vzdump.conf, which applies if neither a job nor its storag
 or the pruning that a Backup Server does itself.
 """
 
+from ...models import Storage
 from ...transport.reader import ClusterReader
 from ...transport.storage_config import STORAGE_CONFIGS, StorageConfig
-from .job_config import JobConfig
+from .job_config import JobConfig, fetch_possible_writers
 from .prune_options import KEEP_ALL, Retention, parse_retention, removes_backups
 
 
@@ -31,6 +32,22 @@ def probe_never_pruned(reader: ClusterReader, storage: str, jobs: list[JobConfig
         return True
     retention = _fetch_storage_retention(reader, storage)
     return not (reader.fetch_error(STORAGE_CONFIGS) or removes_backups(retention))
+
+
+def fetch_jobs_without_pruning(reader: ClusterReader, storages: list[Storage]) -> list[JobConfig]:
+    """Return the jobs that write to the storages of one space, or [] if any pruning may be set."""
+    result = []
+    for storage in storages:
+        if "backup" not in storage.content or storage.type == "pbs":
+            continue
+        name = storage.storage
+        jobs = [job for job in fetch_possible_writers(reader, storage) if not job.has_expired]
+        # Proxmox omits the storages that the token cannot see.
+        is_known = all(job.retention for job in jobs) or fetch_storage_config(reader, name)
+        if not (is_known and probe_never_pruned(reader, name, jobs)):
+            return []
+        result += [job for job in jobs if job.target.storage == name]
+    return result
 
 
 def fetch_kept_count(reader: ClusterReader, job: JobConfig, storage: str) -> int:

@@ -14,7 +14,7 @@ MAX_STATUS_CHARS = 1_000  # generous, because a long exit status may end with ad
 MAX_LINE_CHARS = 32_000  # limits the time that the patterns take
 ROOT_USER = "root@pam"  # a person, a script, or Proxmox itself
 HA_OR_ROOT = f"HA or {ROOT_USER}"
-KILLED_STATUS = "unexpected status"  # its process died without logging an exit status
+KILLED_STATUS = "unexpected status"  # Proxmox read no exit status in the log, as after a kill
 ALREADY_RUNNING = "already running"
 ERRORS_WITHOUT_EFFECT = (
     "start failed: QEMU exited with code",

@@ -49,10 +49,7 @@ HA_STATES = {
     "recovery": (
         "A guest in this state is down at least until HA finds a node that its rules allow."
     ),
-    "fence": (
-        "A guest in this state is down at least until HA has fenced its node and moved it "
-        "elsewhere."
-    ),
+    "fence": "A guest in this state may be down, and HA moves it only after fencing its node.",
     "queued": "HA normally processes a queued guest within seconds.",
 }
 

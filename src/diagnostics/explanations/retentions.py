@@ -8,9 +8,13 @@ from functools import cached_property, lru_cache
 
 from ...cluster.backups.job_config import JobConfig, fetch_enabled_jobs
 from ...cluster.backups.prune_options import Retention
-from ...cluster.backups.retention import fetch_retention, fetch_storage_config
+from ...cluster.backups.retention import (
+    fetch_jobs_without_pruning,
+    fetch_retention,
+    fetch_storage_config,
+)
 from ...cluster.tasks.backup_targets import LOCAL_AS_DEFAULT
-from ...models import Machine
+from ...models import Machine, Storage
 from ...text.formatting import inflect, join_truncated
 from ...text.sanitize import quote, sanitize
 from ...transport.reader import ClusterReader
@@ -107,6 +111,13 @@ def explain_setting(reader: ClusterReader, job: JobConfig) -> str:
     # Proxmox omits the storages that the token cannot see.
     is_known = job.target.is_directory or (storage and fetch_storage_config(reader, storage))
     return "sets no retention" if is_known else UNREAD_STORAGE
+
+
+def explain_missing_pruning(reader: ClusterReader, storages: list[Storage]) -> str:
+    """Give old backups as a possible cause of a lack of space if no job prunes, or return ""."""
+    jobs = explain_retentions(reader, fetch_jobs_without_pruning(reader, storages), [])
+    settings = join_truncated((f"{format_jobs([job])} {setting}" for job, setting in jobs), "; ")
+    return f"Old backups may be taking the space: {settings}." if settings else ""
 
 
 def format_jobs(jobs: Iterable[JobConfig]) -> str:

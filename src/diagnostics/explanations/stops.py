@@ -21,8 +21,8 @@ STOP_CAUSE_TEXTS = {
     StopCause.LEFT_OFF_BY_BACKUP: (
         "shut down by a stop mode backup, which could not start the guest again"
     ),
-    StopCause.NO_START: "no start is on record",
-    StopCause.RESTORED: "not started since it was restored",
+    StopCause.NO_START: "no successful start is on record",
+    StopCause.RESTORED: "no successful start since it was restored",
     StopCause.DURING_TASK: "a task is still running and may start the guest again",
     StopCause.WITH_NODE: "went down with the node, or just before it",
 }
@@ -102,7 +102,7 @@ def _describe_cause(stop: Stop, was_killed: bool) -> str:
     if task and stop.cause is StopCause.DURING_TASK:
         return f"the {task.label} by {format_user(task, stop.machine)} is still running"
     if stop.cause is StopCause.RESTORED and stop.may_have_run:
-        return "no start is on record since it was restored"
+        return "no successful start is on record since it was restored"
     if stop.cause is StopCause.WITH_NODE and stop.time_range:
         return "went down with the node, or while the node reported no metrics"
     if stop.cause is not StopCause.NO_STOP_TASK:

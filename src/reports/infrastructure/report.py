@@ -38,6 +38,7 @@ from ...transport.permissions import (
 from ...transport.quorum import fetch_quorum
 from ...transport.reader import ClusterReader
 from ..machines.filters import MAX_MACHINES_WITH_REQUESTED_DETAILS
+from ..machines.qemu_states import record_unknown_qemu_states
 from ..period import (
     PEAKS,
     PERIOD_ACTIVITY,
@@ -59,7 +60,6 @@ from ..sections import (
     format_problems,
     record_missing_privileges,
     record_optional_timeouts,
-    record_unknown_qemu_states,
 )
 from .node_usage import ClusterUsage, fetch_cluster_usage, fetch_figures_over_time
 

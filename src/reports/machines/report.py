@@ -42,7 +42,6 @@ from ..sections import (
     format_events,
     format_problems,
     record_missing_privileges,
-    record_unknown_qemu_states,
 )
 from .details.activity import fetch_destroyed_machines
 from .details.addresses import describe_missing_addresses
@@ -54,6 +53,7 @@ from .filters import (
     describe_filter_caveats,
     suggest_alternatives,
 )
+from .qemu_states import record_unknown_qemu_states
 from .runner import fetch_details, run_fetcher
 from .selection import MAX_MACHINES_WITH_FULL_HISTORY, Details, Selection
 

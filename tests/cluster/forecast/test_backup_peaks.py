@@ -10,7 +10,7 @@ from functools import cache, partial
 import pytest
 
 from tests.support.faults import delay_response
-from tests.support.overrides import set_response, set_storage, set_vm_disks
+from tests.support.overrides import set_response, set_row, set_storage, set_vm_disks
 from tests.support.periods import build_recorded_call
 from tests.support.shared_pools import allocate, copy_once, find_dates, replay_pools
 from tests.support.storage_series import (
@@ -98,6 +98,13 @@ def test_a_storage_is_dated_by_its_peak(replay, step, case):
     row = find_storage(answer, "usb")
     assert (row["full_in_days"], row["usage_trend"]) == (days, "growing")
     assert not row.get("past_usage")
+
+
+def test_a_recurring_peak_is_not_blamed_on_a_missing_retention(replay, step):
+    no_retention = set_row("/cluster/backup", "id", "backup-daily", **{"prune-backups": None})
+    (problem,) = list_space_problems(replay(*fill(step, grow(), back_up(224)), no_retention))
+    assert "recurring peak" in problem
+    assert "Old backups" not in problem
 
 
 def test_a_row_has_the_free_space_beside_the_peak(replay, step):

@@ -786,3 +786,19 @@ def test_every_call_qualifies_an_unlisted_guest_on_an_inactive_storage(start_clu
     ):
         (line,) = (line for line in lines if "with disks on inactive" in line)
         assert ("running (last known status)" in line) is not is_listed
+
+
+def test_an_unknown_status_gets_no_advice_to_unlock(start_cluster):
+    locked = FAILED_LIST, set_resource("qemu/100", lock="snapshot")
+    start_cluster(*locked, add_task("qmstart"))
+    assert "qm unlock 100" in str(list_problems())
+    start_cluster(*locked, add_task("qmshutdown"))
+    machine = look_up()
+    assert (machine.status, machine.lock_without_task) == ("unknown", False)
+    assert "qm unlock" not in str(list_problems())
+
+
+def test_a_stop_on_another_node_does_not_outdate_a_status(start_cluster):
+    elsewhere = add_task("qmstop", node="pve2", uptime=30 * DAY + 100)  # after pve2's report
+    start_cluster(FAILED_LIST, add_task("qmstart", 150), elsewhere)
+    assert look_up().status == "running"

@@ -61,7 +61,7 @@ def test_an_arrival_excuses_a_vm_while_the_data_shows_no_run_since(ask, arrival,
     task = add_task_at(-days * DAY, arrival, 100)
     answer = ask(STOPPED, task, *set_metrics_until(-days * DAY, 8), **LOOKUP)
     assert [p.startswith(NOTICE) for p in list_problems_of_vm(answer)] == [True] * (days > 7)
-    assert ("not started since" in answer.text) is (arrival == "qmrestore" and days < 7)
+    assert ("no successful start since" in answer.text) is (arrival == "qmrestore" and days < 7)
 
 
 @pytest.mark.parametrize(("at", "count"), [(HOUR - 300, 0), (-5 * HOUR, 1)])
@@ -201,3 +201,18 @@ def test_a_warning_allows_for_a_later_short_run(ask):
 
 def test_a_long_list_points_to_the_overview(ask):
     assert "such as stopped machines that should be running" in ask(tool="list_machines").text
+
+
+@pytest.mark.parametrize(
+    ("arrival", "words"),
+    [
+        ("qmcreate", "no successful start is on record"),
+        ("qmrestore", "no successful start since it was restored"),
+    ],
+)
+def test_a_failed_first_start_is_not_denied(ask, arrival, words):
+    failure = add_task_at(0, "qmstart", 100, status="start failed: QEMU exited with code 1")
+    state = STOPPED, add_task_at(-DAY, arrival, 100), failure, *set_metrics_until(-DAY, 8)
+    answer = ask(*state, **LOOKUP)
+    assert answer.data["machines"][0]["stopped_by"] == words
+    assert "WARNING: Start of VM 100 (web)" in answer.text

@@ -19,4 +19,4 @@ from src.cluster.tasks.task import parse_task
 )
 def test_the_guest_type_is_known_only_if_the_tasks_agree(task_types, kind):
     tasks = [parse_task({"type": task_type, "id": "100"}) for task_type in task_types]
-    assert Lifetime(100, 0, math.inf, tasks).kind == kind
+    assert Lifetime(100, 0, math.inf, tasks, {}).kind == kind

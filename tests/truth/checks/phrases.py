@@ -168,7 +168,7 @@ HIDDEN_TASKS = re.compile(
 NOT_YET_CREATED = re.compile(rf"{GUEST.pattern} did not exist yet")
 STOPPED_GUEST_PROBLEM = re.compile(r"[Ss]et to start at boot|Start of .* failed")
 UNCHECKED_ONBOOT = re.compile(r"start at boot of stopped machines")
-NO_START = re.compile(r"no start is on record")
+NO_START = re.compile(r"no successful start is on record")
 ONLY_REQUEST = re.compile(r"asked to [\w -]+ the guest")
 KILLS = re.compile(
     r"(?:was|were) killed during (?:its shutdown|(?P<minimum>at least )?(?P<count>\d+) shutdowns"
@@ -285,7 +285,7 @@ NO_CLAIM = (
     r"not requested, because the request could hang$",
     r"its addresses and disk usage are not requested while it is locked$",
     r"[Aa]ffected|(?:en|dis)abled|locked|^stopped$|^QEMU paused.*|its support ended|be restored",
-    r"set to start at boot|not started since.*|as when a node is shut down|Unexplained",
+    r"set to start at boot|no successful start since.*|as when a node is shut down|Unexplained",
     r"as after a crash, reset or power failure",
     r"as after (?:a crash, a power failure or )?a lost network$",
     r"^Only the machines.* checked for problems|^list_infrastructure has the rest.*",

@@ -31,6 +31,7 @@ from ....cluster.backups.backups import fetch_backup_jobs, find_due_backups
 from ....cluster.backups.job_config import BACKUP_JOBS
 from ....cluster.backups.record import BackupRecord
 from ....cluster.backups.search import fetch_logs_of_last_results
+from ....cluster.forecast.forecasts import TREND_MIN_USAGE_RATIO
 from ....cluster.guests.machines import fetch_machines
 from ....cluster.storage.shared_space import (
     ROOT_DISK,
@@ -49,6 +50,7 @@ from ....transport.cache import Ttl
 from ....transport.endpoint import DETAIL_TIMEOUT, Endpoint
 from ....transport.endpoints import RESOURCES
 from ....transport.reader import ClusterReader
+from ...explanations.retentions import explain_missing_pruning
 from ...explanations.space import advise_on_space, describe_effects
 from ..backups.backup_outcomes import (
     RECENT_FAILURE_AGE,
@@ -71,7 +73,7 @@ HAS_FAILED_BACKUP: Endpoint[bool] = Endpoint(
 # its garbage.
 ARCHIVE_EXPLANATION = (
     "A storage with free space can be too full, because vzdump deletes an incomplete "
-    "backup, and a new backup must fit before old ones are pruned."
+    "backup, and a new backup must fit before any old one is pruned."
 )
 RECURRENCE_WARNING = "The next backup can fail too."  # a near date must not read as time to spare
 LARGER_TARGET_ADVICE = "If a backup still does not fit, add space or use a larger storage."
@@ -161,7 +163,7 @@ def list_affected_storages(targets: list[FullTarget]) -> set[tuple[str, str]]:
 
 
 def add_full_targets(
-    findings: list[Finding], targets: list[FullTarget], times: TimeFormatter
+    reader: ClusterReader, findings: list[Finding], targets: list[FullTarget]
 ) -> list[Finding]:
     """Return the findings by severity, with each failure at the start of the one about its space.
 
@@ -175,9 +177,10 @@ def add_full_targets(
     findings = list(findings)
     for target in unreported:
         if not any(_concerns(finding, target) for finding in about_space):
-            advice = _build_advice_finding(target)
+            advice = _build_advice_finding(reader, target)
             about_space.append(advice)
             findings.append(advice)
+    times = reader.fetch_time_formatter()
     for finding in about_space:
         if group := [target for target in unreported if _concerns(finding, target)]:
             unreported = [target for target in unreported if target not in group]
@@ -189,7 +192,7 @@ def _concerns(finding: Finding, target: FullTarget) -> bool:
     return not list_affected_storages([target]).isdisjoint(finding.storages)
 
 
-def _build_advice_finding(target: FullTarget) -> Finding:
+def _build_advice_finding(reader: ClusterReader, target: FullTarget) -> Finding:
     """Build a finding about the space alone, for `_add_failures` to complete."""
     sentences = []
     group = list(target.space)
@@ -205,7 +208,10 @@ def _build_advice_finding(target: FullTarget) -> Finding:
         sentences.append(
             f"The free space appears to be shared by {names}, so any of them may fill it."
         )
-    return Finding(Severity.WARNING, " ".join(sentences), storages=list_node_storages(target.space))
+    if target.storage.fullness >= TREND_MIN_USAGE_RATIO:  # an emptier one is simply too small
+        sentences.append(explain_missing_pruning(reader, [target.storage]))
+    text = join_present(*sentences, separator=" ")
+    return Finding(Severity.WARNING, text, storages=list_node_storages(target.space))
 
 
 def _add_failures(finding: Finding, targets: list[FullTarget], times: TimeFormatter) -> Finding:

@@ -69,6 +69,7 @@ from ....text.times import DAY, WEEK
 from ....transport.endpoints import RESOURCES
 from ....transport.reader import ClusterReader
 from ....transport.storage_config import CLUSTER_STORAGE, DEFAULT_STORAGE, STORAGE_CONFIGS
+from ...explanations.retentions import explain_missing_pruning
 from ...explanations.space import ZFS_ADVICE, advise_on_space, describe_effects
 from ...explanations.storages import describe_forecast, format_free_space, format_usage_trend
 from ..backups.backup_outcomes import find_failures_without_room
@@ -197,6 +198,7 @@ def _build_pool_finding(
         sentences += [_describe_usage(group), *_explain_forecast(context.reader, shortage)]
         if any(map(has_run_out, group)):
             sentences.append(describe_effects(group, _choose_subject(shortage)))
+        sentences += _explain_backups(context.reader, shortage)
         explained = _list_explained(context, shortage._replace(storages=group))
         contents = explain_space_users(context, explained)
         sentences += contents
@@ -232,6 +234,7 @@ def _build_storage_finding(
         _describe_usage(group),
         *_explain_forecast(context.reader, shortage),
         describe_effects(group, _choose_subject(shortage), has_guest_disks=not is_unused),
+        *_explain_backups(context.reader, shortage),
         *contents,
         *_explain_emptier_pool(context.reader, group),
         _explain_next_step(context, shortage, all_storages),
@@ -346,6 +349,11 @@ def _list_explained(context: RuleContext, shortage: Shortage) -> list[Storage]:
     _, group, forecast = shortage
     if not (group[0].is_full or (context.is_storage_list and not forecast.is_filled_by_others)):
         return []
+    return _select_holders(group)
+
+
+def _select_holders(group: list[Storage]) -> list[Storage]:
+    """Return the storages that may hold much of a space's data."""
     return _omit_mere_sharers(group) if _find_zfs_storage(group) else group
 
 
@@ -401,7 +409,15 @@ def _explain_forecast(reader: ClusterReader, shortage: Shortage) -> Iterator[str
             f"The usage of {name} itself has not grown enough to explain this forecast, so check "
             "what else uses the space."
         )
-    if _probe_new_job_possible(reader, shortage):
+
+
+def _explain_backups(reader: ClusterReader, shortage: Shortage) -> Iterator[str]:
+    """Say how backups may fill a space. A recurring peak suggests that vzdump.conf prunes."""
+    _, group, forecast = shortage
+    may_accumulate = not (forecast.peak or forecast.is_filled_by_others)
+    if may_accumulate and (cause := explain_missing_pruning(reader, _select_holders(group))):
+        yield cause
+    elif _probe_new_job_possible(reader, shortage):
         yield NEW_JOB_ADVICE
 
 

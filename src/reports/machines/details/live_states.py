@@ -8,11 +8,16 @@ from ....cluster.guests.machines import (
     parse_live_status,
 )
 from ....cluster.history.running_tasks import probe_runs_only_for_backup
-from ....cluster.parsing import parse_ballooned_memory_used
+from ....cluster.parsing import counts_balloon_as_used, parse_ballooned_memory_used
 from ....models import Machine
 from ....text.formatting import format_bytes
 from ....transport.values import parse_int
 from ..selection import Details, Selection
+
+WINDOWS_BALLOON_NOTE = (
+    "Windows counts memory that ballooning has taken as used, so its past figures can overstate "
+    "its need."
+)
 
 
 def list_vms_with_process(selection: Selection) -> list[Machine]:
@@ -42,6 +47,8 @@ def fetch_live_states(selection: Selection) -> Details:
                 memory_total=balloon,
                 ballooned=True,
             )
-            configured = format_bytes(vm.memory_total)
-            details.notes.append(f"{vm.short} was ballooned down from {configured} of memory.")
+            note = f"{vm.short} was ballooned down from {format_bytes(vm.memory_total)} of memory."
+            if selection.period and counts_balloon_as_used(status, balloon):
+                note += f" {WINDOWS_BALLOON_NOTE}"
+            details.notes.append(note)
     return details

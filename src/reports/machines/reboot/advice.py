@@ -2,12 +2,13 @@
 
 import re
 
-from ....cluster.backups.replication import fetch_unreplicated_disks
+from ....cluster.backups.replication import fetch_nodes_with_replica, fetch_unreplicated_disks
 from ....cluster.history.migrated_copies import probe_may_run_elsewhere
 from ....cluster.nodes.ha_rules import (
     INACTIVE_HA_STATES,
     HaRule,
     fetch_ha_rules,
+    fetch_ha_targets,
     parse_node_priorities,
 )
 from ....cluster.nodes.reboot_impact import (
@@ -22,6 +23,7 @@ from ....diagnostics.explanations.served_storages import (
     explain_exported_storages,
     explain_served_storages,
 )
+from ....models import Machine
 from ....text.formatting import MAX_NAMES, format_duration, group_by, join_truncated
 from ....text.names import format_names_or_ids
 from ....text.times import DAY
@@ -94,15 +96,22 @@ OUTCOME_TEMPLATES_WITHOUT_QUORUM = OUTCOME_TEMPLATES | {
         "Start at boot is on."
     ),
 }
+DEFAULT_HA_TEMPLATE = "HA stops {machines} at least until {node} has rebooted ({reason})."
 HA_TEMPLATES_BY_POLICY = {
+    # HA freezes the machines only for a reboot (`shutdown_request` in PVE/HA/LRM.pm).
+    "conditional": (
+        DEFAULT_HA_TEMPLATE
+        + " If {node} is shut down instead, even cleanly, HA then treats it as a failed node."
+    ),
     "migrate": (
         "HA will try to migrate {machines} ({reason}). The shutdown of {node} waits, with no time "
         "limit, for any machine that cannot move."
     ),
     "maintenance": (
-        "HA will try to migrate {machines} ({reason}). Reboot only when none is running on {node}, "
-        "so first shut down any that cannot move. Otherwise, the node may wait for that machine "
-        "with no time limit, or leave it off in HA state error."
+        "HA will try to migrate {machines} ({reason}). Reboot only when no HA machine is running "
+        "on {node}, so first shut down any that cannot move. Otherwise, the node may wait for that "
+        "machine with no time limit, or leave it off in HA state error. An HA machine that you "
+        "shut down through Proxmox stays off until you start it."
     ),
     "failover": (
         "HA stops {machines}, and tries another node if {node} stays down for about two minutes "
@@ -110,7 +119,7 @@ HA_TEMPLATES_BY_POLICY = {
     ),
     "unknown": "HA either stops {machines} or tries to migrate them ({reason}).",
 }
-DEFAULT_HA_TEMPLATE = "HA stops {machines} at least until {node} has rebooted ({reason})."
+POLICIES_WITH_FAILOVER = ("conditional", "failover")
 
 
 def prefetch_reboot_impact(selection: Selection) -> Details:
@@ -279,12 +288,7 @@ def _explain_limits_of_ha(reboot: Reboot) -> list[str]:
     if inactive := format_names_or_ids([m for m in reboot.running if m.ha in INACTIVE_HA_STATES]):
         lines.append(f"HA will not move or restart {inactive} while in HA state error or freeze.")
     staying = reboot.managed if reboot.targets and not reboot.evacuated else []
-    if local := [
-        machine
-        for machine in staying
-        if (config := reboot.configs.get(machine.vm_id))
-        and fetch_unreplicated_disks(reboot.reader, machine, config)
-    ]:
+    if local := [machine for machine in staying if _probe_has_unreplicated_disk(reboot, machine)]:
         lines.append(
             f"HA cannot recover {format_names_or_ids(local)} on another node if {reboot.node} "
             "stays down: a local disk is not replicated."
@@ -300,11 +304,33 @@ def _explain_ha_actions(reboot: Reboot) -> list[str]:
     text = HA_TEMPLATES_BY_POLICY.get(policy, DEFAULT_HA_TEMPLATE).format(
         machines=format_names_or_ids(reboot.managed), node=reboot.node, reason=reason
     )
+    if policy in POLICIES_WITH_FAILOVER and (replicated := _fetch_machines_with_replicas(reboot)):
+        text += (
+            f" If HA then starts {format_names_or_ids(replicated)} from a replica on another node, "
+            "the writes since the last sync are lost."
+        )
     if containers := format_names_or_ids([m for m in reboot.evacuated if m.type == "lxc"]):
         text += f" HA stops containers to move them: {containers}."
     names = {str(machine.vm_id): machine.short for machine in reboot.machines}
     rules = fetch_ha_rules(reboot.reader, reboot.managed)[:MAX_NAMES]
     return [text, *(_describe_ha_rule(rule, names) for rule in rules)]
+
+
+def _fetch_machines_with_replicas(reboot: Reboot) -> list[Machine]:
+    """Return the machines that HA could start from a replica on a node that it may choose."""
+    reader = reboot.reader
+    return [
+        machine
+        for machine in reboot.managed
+        if (targets := fetch_ha_targets(reader, machine, reboot.targets, reboot.machines))
+        if targets & fetch_nodes_with_replica(reader, machine)
+        if not _probe_has_unreplicated_disk(reboot, machine)
+    ]
+
+
+def _probe_has_unreplicated_disk(reboot: Reboot, machine: Machine) -> bool:
+    config = reboot.configs.get(machine.vm_id)
+    return bool(config and fetch_unreplicated_disks(reboot.reader, machine, config))
 
 
 def _describe_ha_rule(rule: HaRule, names: dict[str, str]) -> str:

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
+from ....cluster.guests.machines import build_live_status_endpoint
 from ....cluster.nodes.ha_rules import fetch_ha_targets
 from ....cluster.nodes.load import (
     NodeResource,
@@ -17,6 +18,8 @@ from ....diagnostics.explanations.load import explain_free_memory, explain_total
 from ....models import Machine
 from ....text.formatting import format_bytes, group_by, inflect, join_truncated
 from ....text.names import format_names_or_ids
+from ....transport.reader import ClusterReader
+from ....transport.values import parse_int
 from .situation import Advice, Reboot
 
 
@@ -114,7 +117,7 @@ def _explain_memory(reboot: Reboot, tied: list[Machine]) -> str:
     running = reboot.running
     usage = fetch_current_usage(reader, running, NodeResource.MEMORY)
     explain_usage = partial(explain_total_usage, reader, resource=NodeResource.MEMORY, usage=usage)
-    size = format_bytes(sum(machine.memory_total or 0 for machine in running))
+    size = format_bytes(sum(_fetch_configured_memory(reader, machine) for machine in running))
     text = (
         f"The running machines use {explain_usage(running)} of memory, as measured on the node "
         f"(configured: {size})."
@@ -124,3 +127,9 @@ def _explain_memory(reboot: Reboot, tied: list[Machine]) -> str:
     if free := explain_free_memory(reader, reboot.targets & reader.reporting):
         text += f" Free elsewhere: {join_truncated(map(' '.join, free.items()))}."
     return text
+
+
+def _fetch_configured_memory(reader: ClusterReader, machine: Machine) -> int:
+    """A ballooned VM's `memory_total` is what it has left, according to the same response."""
+    status = reader.fetch_dict(build_live_status_endpoint(machine)) if machine.ballooned else {}
+    return parse_int(status.get("maxmem")) or machine.memory_total or 0

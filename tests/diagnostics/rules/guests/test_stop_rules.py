@@ -24,5 +24,5 @@ def test_only_a_missing_rrd_file_shows_that_a_clone_has_never_run(
         name="clone",
     )
     text = run_scenario(scenario, monkeypatch)[0].text
-    assert ("no start is on record" in text) is has_never_run
+    assert ("no successful start is on record" in text) is has_never_run
     assert (error in text) is not has_never_run

@@ -231,6 +231,10 @@ def test_the_details_say_that_ha_cannot_recover_a_local_disk(
     assert (fact in answer.text) is is_stranded
 
 
-@pytest.mark.parametrize("state", ["fence", "recovery"])
-def test_a_recovery_is_not_promised_to_end_the_outage(ask, state):
-    assert "is down at least until HA" in ask(set_machine("qemu/400", hastate=state)).text
+def test_a_recovery_is_not_promised_to_end_the_outage(ask):
+    assert "is down at least until HA" in ask(set_machine("qemu/400", hastate="recovery")).text
+
+
+def test_a_guest_may_still_run_until_its_node_is_fenced(ask):
+    text = ask(set_machine("qemu/400", hastate="fence")).text
+    assert "A guest in this state may be down, and HA moves it only after fencing its node." in text

@@ -14,7 +14,13 @@ from tests.support.overrides import (
 )
 from tests.support.periods import replay_everyday
 from tests.support.replay import Row
-from tests.support.scenarios import NOW, Scenario, infrastructure_scenario, remove_shared_storage
+from tests.support.scenarios import (
+    NOW,
+    Scenario,
+    infrastructure_scenario,
+    put_under_ha,
+    remove_shared_storage,
+)
 from tests.support.tasks import add_backup_storage
 from tests.support.transcripts import assert_golden, assert_no_findings, run_scenario
 
@@ -255,6 +261,10 @@ def test_a_silent_node_may_be_stuck_in_a_shutdown_that_waits_for_ha(ask):
         pytest.param([], id="no shutdown"),
         pytest.param([SHUTDOWN_OF_PVE3, *set_ha_states_on_pve3(None)], id="no HA machine"),
         pytest.param([SHUTDOWN_OF_PVE3, *set_ha_states_on_pve3("stopped")], id="stopped by HA"),
+        pytest.param(
+            [SHUTDOWN_OF_PVE3, *set_ha_states_on_pve3(None), put_under_ha("qemu/100")],
+            id="HA machine on another node",
+        ),
     ],
 )
 def test_another_silent_node_gets_only_the_check_of_pvestatd(ask, state):

@@ -98,13 +98,19 @@ def test_the_warning_has_the_storage_the_machine_the_time_and_the_error(run):
     assert warning == (
         'WARNING: Storage "usb" on pve had no room for the backup of CT 200 (dns), which failed at '
         f'13:11 (8 h ago): "{ZSTD_ERROR}". A storage with free space can be too full, '
-        "because vzdump deletes an incomplete backup, and a new backup must fit before old ones "
-        "are pruned. The next backup can fail too. "
-        "Run du in the storage's directory on pve to see what uses the space. If a backup still "
-        "does not fit, add space or use a larger storage."
+        "because vzdump deletes an incomplete backup, and a new backup must fit before any old "
+        "one is pruned. The next backup can fail too. "
+        "Run du in the storage's directory on pve to see what uses the space. Old backups may be "
+        'taking the space: job "backup-nightly" sets no retention. If a backup still does not fit, '
+        "add space or use a larger storage."
     )
     assert warning in answer.data["notes"]
     assert "79% of 1000.0 GiB used, 210.0 GiB free; for backup" in answer.text
+
+
+def test_old_backups_are_no_cause_on_a_storage_that_is_mostly_empty(run):
+    (warning,) = list_warnings(run(*NIGHTLY, *set_usage(200))[0])
+    assert "Old backups" not in warning
 
 
 FAILURE_ON_LOCAL = [add_job(storage="local"), back_up(error=FULL_TARGET, storage="local")]
@@ -330,7 +336,7 @@ def test_a_storage_that_has_run_out_keeps_its_finding(run):
     usage = set_usage(1000)
     answer, _ = run(*NIGHTLY, *usage)
     assert "has run out, so backups to it fail" in answer.text
-    assert answer.text == run(*usage)[0].text
+    assert answer.text == run(add_job(), *usage)[0].text
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.overrides import set_machine, set_response
+from tests.support.overrides import set_machine, set_resource, set_response, set_row
 
 GIB = 1 << 30
 # In GiB: the figures of status/current, then the expected cell and `memory_used`.
@@ -45,3 +45,46 @@ def test_a_figure_from_before_the_balloon_grew_is_not_shown(ask):
         name="100",
     )
     assert " | ? of 15.0 GiB | " in answer.text
+
+
+def set_balloon(vm="qemu/100", node="pve1", **figures):
+    status = {key: size * GIB for key, size in ({"maxmem": 32, "balloon": 15} | figures).items()}
+    return (
+        set_machine(vm, maxmem=32 * GIB),
+        set_response(f"/nodes/{node}/{vm}/status/current", status | {"status": "running"}),
+    )
+
+
+@pytest.mark.parametrize(
+    ("figures", "period", "has_note"),
+    [
+        ({"mem": 31, "freemem": 1}, {"since": "1d"}, True),
+        ({"mem": 31, "freemem": 1}, {}, False),
+        ({"mem": 13, "freemem": 1}, {"since": "1d"}, False),
+        ({"mem": 16}, {"since": "1d"}, False),
+    ],
+    ids=["Windows", "no period", "Linux", "no report"],
+)
+def test_a_period_says_that_windows_counts_its_balloon_as_used(ask, figures, period, has_note):
+    notes = ask(*set_balloon(**figures), tool="list_machines", name="100", **period).data["notes"]
+    note = "VM 100 (web) was ballooned down from 32.0 GiB of memory."
+    if has_note:
+        note += (
+            " Windows counts memory that ballooning has taken as used, so its past figures can "
+            "overstate its need."
+        )
+    assert note in notes
+
+
+PVESTATD_IS_DEAD = (
+    set_row("/nodes", "node", "pve2", status="unknown"),
+    set_resource("qemu/300", status="unknown", maxmem=None),
+)
+
+
+@pytest.mark.parametrize("balloon", [15, 32])
+@pytest.mark.parametrize("faults", [(), PVESTATD_IS_DEAD], ids=["report", "no report"])
+def test_the_advice_on_a_reboot_has_the_configured_size(ask, balloon, faults):
+    state = set_balloon("qemu/300", "pve2", balloon=balloon)
+    text = ask(*state, *faults, tool="list_machines", node="pve2").text
+    assert "as measured on the node (configured: 32.0 GiB)." in text

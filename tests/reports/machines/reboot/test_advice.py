@@ -29,8 +29,9 @@ HOLDS_UP = "can hold up the shutdown of pve3 with no time limit"
 IDLE_LRM = "idle, watchdog standby"
 WAITS = "The shutdown of pve3 waits, with no time limit, for any machine that cannot move."
 WAITS_OR_FAILS = (
-    "Reboot only when none is running on pve3, so first shut down any that cannot move. Otherwise, "
-    "the node may wait for that machine with no time limit, or leave it off in HA state error."
+    "Reboot only when no HA machine is running on pve3, so first shut down any that cannot move. "
+    "Otherwise, the node may wait for that machine with no time limit, or leave it off in HA state "
+    "error. An HA machine that you shut down through Proxmox stays off until you start it."
 )
 
 
@@ -547,3 +548,64 @@ def test_a_missing_shutdown_policy_is_the_default_only_if_the_token_may_see_it(
     monkeypatch, overrides, policy
 ):
     assert f"(shutdown_policy {policy})" in fetch_text(monkeypatch, "pve3", *overrides)
+
+
+AS_FAILED = "If pve3 is shut down instead, even cleanly, HA then treats it as a failed node."
+LOST_WRITES = (
+    "If HA then starts VM 400 (app) from a replica on another node, the writes since the last sync "
+    "are lost."
+)
+WITH_REPLICA = REPLICATED, set_response(APP_CONFIG, ROOT)
+
+
+def set_policy(policy):
+    return set_response("/cluster/options", {"ha": {"shutdown_policy": policy}})
+
+
+def test_the_advice_says_what_a_shutdown_does_instead_of_a_reboot(monkeypatch):
+    text = fetch_text(monkeypatch, "pve3", *WITH_REPLICA)
+    assert f"has rebooted (shutdown_policy conditional). {AS_FAILED} {LOST_WRITES}\n" in text
+    text = fetch_text(monkeypatch, "pve3", *WITH_REPLICA, set_policy("failover"))
+    assert f"two minutes (shutdown_policy failover). {LOST_WRITES}\n" in text
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        set_policy("freeze"),
+        MIGRATE_POLICY,
+        set_response("/cluster/options", None, 500, "got timeout"),
+        MAINTENANCE,
+    ],
+    ids=["freeze", "migrate", "unknown", "maintenance"],
+)
+def test_other_policies_have_no_failover_after_a_shutdown(monkeypatch, state):
+    text = fetch_text(monkeypatch, "pve3", *WITH_REPLICA, state)
+    assert "VM 400 (app), CT 402 (ct3)" in text
+    assert "failed node" not in text
+    assert "last sync are lost" not in text
+
+
+@pytest.mark.parametrize(
+    "state",
+    [
+        prefer_nodes("pve3", strict=1),
+        prefer_nodes("pve2"),
+        set_response("/cluster/replication", []),
+        set_response(APP_CONFIG, ROOT | {"scsi1": "local:vm-400-disk-1,replicate=0"}),
+    ],
+    ids=["pinned", "another node is preferred", "no replica", "cannot be recovered"],
+)
+def test_writes_are_lost_only_if_ha_can_use_a_replica(monkeypatch, state):
+    text = fetch_text(monkeypatch, "pve3", *WITH_REPLICA, state)
+    assert "HA stops VM 400 (app)" in text
+    assert "last sync are lost" not in text
+
+
+def test_a_machine_does_not_share_the_node_rule_of_one_that_it_is_kept_apart_from(monkeypatch):
+    apart = SEPARATE_RULE | {"resources": "vm:300,vm:400"}
+    pinned = STRICT_RULE | {"resources": "vm:300", "nodes": "pve2"}
+    rules = set_response("/cluster/ha/rules", [apart, pinned])
+    text = fetch_text(monkeypatch, "pve3", MIGRATE_POLICY, rules)
+    assert "HA keeps VM 300 (db), VM 400 (app) on separate nodes." in text
+    assert NO_ALLOWED_NODE not in text
