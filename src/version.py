@@ -17,7 +17,7 @@ from importlib import metadata
 from pathlib import Path
 from zlib import crc32
 
-RELEASE = "3.6.0"
+RELEASE = "3.7.0"
 SOURCE_DIR = Path(__file__).resolve().parent
 
 

@@ -132,9 +132,10 @@ def test_ha_is_not_said_to_be_moving_a_machine_of_a_removed_node(ask, state):
 
 
 def test_only_the_files_of_a_removed_nodes_guests_without_ha_are_to_be_moved(ask):
+    orphan = {"type": "qemu", "node": "pve9", "status": "unknown"}
     text = ask(
-        set_resource("qemu/401", node="pve9", status="unknown", hastate="started"),
-        set_resource("qemu/950", type="qemu", vmid=950, node="pve9", status="unknown"),
+        set_resource("qemu/950", vmid=950, **orphan),
+        set_resource("qemu/951", vmid=951, hastate="started", **orphan),
     ).text
     assert "move /etc/pve/nodes/pve9/qemu-server/950.conf to the matching" in text
-    assert "401.conf" not in text
+    assert "951.conf" not in text
