@@ -273,12 +273,16 @@ class ClusterReader:
         """Return when a node booted, in seconds since 1970, or 0 if that is unknown.
 
         The uptime comes from nodes/{node}/status if possible, because /nodes still reports the old
-        uptime for 15 s after a boot. If the node's clock lags, the time is earlier by that lag, so
-        that none of the boot's tasks precedes it.
+        uptime for 15 s after a boot.
         """
         status = self.fetch_dict(OPTIONAL_NODE_STATUS, node)
         uptime = parse_int(status.get("uptime", self.nodes.get(node, {}).get("uptime")))
-        return self.now - uptime - self.fetch_clock_tolerance(node).lag if uptime else 0
+        return self.now - uptime if uptime else 0
+
+    def fetch_earliest_boot_time(self, node: str) -> float:
+        """Like `fetch_boot_time`, but no task since the boot is older, even if the clock lags."""
+        boot_time = self.fetch_boot_time(node)
+        return boot_time and boot_time - self.fetch_clock_tolerance(node).lag
 
     def fetch_serving_node(self) -> str:
         """Return the node that we connect to, or "" if that is unknown."""
@@ -315,8 +319,11 @@ class ClusterReader:
         return wait_for_result(self.prefetch_time_zone(), timeout)
 
     def fetch_clock_offsets(self) -> Mapping[str, float]:
-        """Return the known offsets of the nodes' clocks. A power action does not wait for them."""
-        if self.api.is_power_action:
+        """Return the known offsets of the nodes' clocks. Only a list has them.
+
+        They come with the time zone, which `open_reader` looks up, and never cost a request.
+        """
+        if self.api.is_power_action or self._time_zone is None:
             return {}
         zone = self.derive(ClusterReader.fetch_time_zone)
         return {} if isinstance(zone, ProxmoxError) else zone.clock_offsets

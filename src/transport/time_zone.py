@@ -9,8 +9,10 @@ Known limits:
 - A clock that has been set right since an event still gives a false past, and times stay shifted.
 - A stop, a crash or a second migration within the offset of a migration can be misread. So can the
   order of events on two nodes, such as a node's crash and HA's recovery of its guests.
-- An offline node has no offset, and the others' are cached for ten minutes.
-- If only a node's `time` hangs, the history waits up to 3 s for it.
+- A boot can still look like a crash if it set the clock back, or if the clock that gives the `Date`
+  has jumped ahead since, and fewer than three nodes are online.
+- An offline node has no offset. The others' are cached for ten minutes, also after a failover.
+- If only a node's `time` hangs, the history waits up to 3 s for it, and that node has no offset.
 """
 
 from collections import Counter
@@ -98,11 +100,12 @@ def _parse_clock_offset(response: NodeTime, before: float, after: float) -> floa
 def compute_clock_tolerance(offsets: Mapping[str, float], node: str) -> ClockTolerance:
     """Allow for a node's own offset, and for one that all other nodes share.
 
-    A shared offset can mean that this node gives the `Date`, and that its clock has jumped since.
+    Several nodes that agree suggest that this one gives the `Date`, and that its clock has jumped.
     """
-    others = [offset for other, offset in offsets.items() if other != node] or [0]
+    others = [offset for other, offset in offsets.items() if other != node]
+    shared = others if len(others) > 1 else [0]
     own = offsets.get(node, 0)
-    return ClockTolerance(lag=-min(0, own, max(others)), lead=max(0, own, min(others)))
+    return ClockTolerance(lag=-min(0, own, max(shared)), lead=max(0, own, min(shared)))
 
 
 def _parse_zone(name: str, response: NodeTime) -> tzinfo:

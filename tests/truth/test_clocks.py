@@ -12,12 +12,13 @@ from random import Random
 import pytest
 
 from src.models import ProxmoxError
+from src.transport.reader import ClusterReader
 from src.transport.time_zone import choose_time_zone
 from tests.support.changing_cluster import new_client
 from tests.support.replay import record_requests
 from tests.truth.cluster import guest_actions, node_actions
 from tests.truth.cluster.generator import EARLIEST_NOW
-from tests.truth.cluster.history import DAY, HA, HOUR, MINUTE, ROOT, History, Node
+from tests.truth.cluster.history import DAY, FOREVER, HA, HOUR, MINUTE, ROOT, History, Node, Span
 from tests.truth.cluster.simulation import Simulation
 from tests.truth.proxmox.wrong_clock import DatedReplay, WrongClock, WrongClockApi
 
@@ -31,8 +32,8 @@ TIMES = re.compile(
 )
 
 
-def build_cluster(seed):
-    nodes = {name: Node(name) for name in ("pve1", "pve2", "pve3")}
+def build_cluster(seed, size=3):
+    nodes = {name: Node(name) for name in ("pve1", "pve2", "pve3")[:size]}
     sim = Simulation(History(9, NOW - 3 * DAY, NOW, nodes), Random(seed))
     for node in nodes.values():
         node_actions.boot(sim, node)
@@ -114,8 +115,8 @@ STORIES = {  # with words that the overview has for right clocks
 }
 
 
-def build_history(story, node, seed=0):
-    sim = build_cluster(seed)
+def build_history(story, node, seed=0, size=3):
+    sim = build_cluster(seed, size)
     story(sim, node)
     sim.run_until(NOW)
     return sim.history
@@ -186,6 +187,40 @@ def test_a_stop_just_after_a_successful_migration_is_not_one_of_its_steps(monkey
     lines = read_overview(monkeypatch, history, WrongClock("pve2", 7 * MINUTE))
     assert lines == read_overview(monkeypatch, history, WrongClock("pve2", 0))
     assert [line for line in lines if "root@pam" in line and "VM 100" in line]
+
+
+@pytest.mark.parametrize("since", [0, NOW - 40], ids=["steady", "since the boot"])
+def test_a_lagging_node_that_is_still_booting_has_not_crashed(monkeypatch, since):
+    def begin_boot(sim, node):
+        sim.history.nodes[node].uptimes.append(Span(sim.time))
+
+    def reboot(sim, node):
+        add_guest(sim, node, "qemu")
+        sim.schedule(NOW - 2 * MINUTE, node_actions.shut_down, sim.history.nodes[node], FOREVER)
+        sim.schedule(NOW - 40, begin_boot, node)
+
+    clock = WrongClock("pve2", -7 * MINUTE, since)
+    text = str(read_overview(monkeypatch, build_history(reboot, "pve2"), clock))
+    assert "pve2" in text
+    assert "WARNING" not in text
+
+
+def test_one_other_nodes_lag_hides_no_restart_on_the_right_node(monkeypatch):
+    def restart(sim, node):
+        container = add_guest(sim, node, "lxc", starts=False)
+        sim.schedule(NOW - 50 * MINUTE, guest_actions.start, container, USER)
+        sim.schedule(NOW - 10 * MINUTE, guest_actions.reboot_from_inside, container)
+
+    history = build_history(restart, "pve1", size=2)
+    lines = read_overview(monkeypatch, history, WrongClock("pve2", -HOUR))
+    assert "restarted without a Proxmox task" in str(lines)
+
+
+def test_a_reader_without_the_time_zone_does_not_look_the_clocks_up(monkeypatch):
+    start_replay(monkeypatch, build_history(cut_power, "pve2"), WrongClock("pve2", -40))
+    urls = record_requests(monkeypatch)
+    assert ClusterReader(new_client().api).fetch_clock_offsets() == {}
+    assert not urls
 
 
 def test_the_offsets_cost_no_request(monkeypatch):

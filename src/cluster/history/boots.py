@@ -81,10 +81,14 @@ def fetch_boots(history: TaskHistory, node: str) -> list[Boot]:
                 startups.append((boot_time, task))
             previous_start = task.start_time
 
-    last_boot = 0 if node in history.reader.offline else history.reader.fetch_boot_time(node)
+    reader = history.reader
+    last_boot = 0 if node in reader.offline else reader.fetch_earliest_boot_time(node)
     if last_boot and not (startups and startups[-1][0] > last_boot - SAME_BOOT_TOLERANCE):
         # The last boot has no startall yet, or one whose UPID disagrees with the node's uptime.
         startup = _find_startall_near(history.list_jobs(node), last_boot)
+        latest_time = reader.fetch_boot_time(node)
+        if not startup and latest_time > reader.now - MAX_UPTIME_AT_STARTALL:
+            last_boot = latest_time  # it is still booting, and its clock may not have lagged before
         startups = [*(pair for pair in startups if pair[1] != startup), (last_boot, startup)]
     return [_classify_boot(history, node, time, startup) for time, startup in startups]
 

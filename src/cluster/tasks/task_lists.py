@@ -303,7 +303,8 @@ def _fetch_indexes(reader: ClusterReader, nodes: Collection[str]) -> dict[str, N
 
 def _probe_orphaned_task(reader: ClusterReader, task: Task) -> bool:
     """Whether a task that is listed as running was cut off when its node went down."""
-    return task.node in reader.offline or task.start_time < reader.fetch_boot_time(task.node)
+    node = task.node
+    return node in reader.offline or task.start_time < reader.fetch_earliest_boot_time(node)
 
 
 def find_unresolved_failures(tasks: Iterable[Task], machine: Machine | None) -> list[Task]:
