@@ -15,7 +15,7 @@ Known limits:
 - A report whose age cannot be read counts as five minutes old. Without Sys.Audit, a VM that froze
   just after its start is therefore unknown if its status hangs.
 - A status's timeout includes its wait in the node's queue of two. Behind two slow statuses, the
-  node's other outdated guests are therefore unknown.
+  node's other outdated guests are therefore unknown, and its unexplained ones keep their state.
 - Each call has its own queues, so overlapping lists can still delay a power action.
 - After a wait for a hung node, every status has only the reader's grace of one second.
 """
@@ -112,7 +112,9 @@ def _correct_statuses(
             asked[machine.vm_id] = replace(machine, node=node) if is_migrating else machine
         elif machine.vm_id in wanted_ids and _probe_worth_asking(history, machine):
             asked[machine.vm_id] = machine
-    responses = _fetch_statuses(history.reader, list(asked.values()))
+    # Without a response, only an outdated status becomes unknown, so the others go first.
+    queue = sorted(asked.values(), key=lambda machine: machine.vm_id in outdated_ids)
+    responses = _fetch_statuses(history.reader, queue)
     result = []
     for machine in machines:
         response = responses.get(machine.vm_id)

@@ -94,7 +94,9 @@ NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
     cache_ttl=Ttl.NODE_TASKS,
     parse=parse_task_index,
 )
-ENDED_NODE_TASKS = Endpoint("nodes/{node}/tasks?limit=500", NO_GAP, parse=parse_tasks)
+ENDED_NODE_TASKS = Endpoint(
+    "nodes/{node}/tasks?limit=500", "latest tasks", DETAIL_TIMEOUT, parse=parse_tasks
+)
 RECENT_TASK_AGE = 20  # seconds; more than the age of a cached NODE_TASKS
 
 
@@ -277,14 +279,13 @@ def fetch_history(
 
 def fetch_later_tasks(reader: ClusterReader) -> list[Task]:
     """Read /cluster/tasks again, and add the ended tasks that a busy node may have dropped."""
-    later = ClusterReader(reader.api, DETAIL_TIMEOUT)
-    listed = later.fetch_list(CLUSTER_TASKS)
+    listed = ClusterReader(reader.api, DETAIL_TIMEOUT).fetch_list(CLUSTER_TASKS)
     since = reader.now - RECENT_TASK_AGE
     quiet_nodes = {task.node for task in listed if 0 < task.end_time < since}
     busy_nodes = {task.node for task in listed}.intersection(reader.online) - quiet_nodes
     ended = {
         task.upid: task
-        for node, task in later.fetch_node_rows(ENDED_NODE_TASKS, sorted(busy_nodes))
+        for node, task in reader.fetch_node_rows(ENDED_NODE_TASKS, sorted(busy_nodes))
         if task.node == node  # an old task carries the name that the node had before a rename
     }
     return [*(task for task in listed if task.upid not in ended), *ended.values()]

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from ...cluster.backups.guest_names import fetch_machines_with_names
-from ...cluster.guests.agent import fetch_machines_with_address
+from ...cluster.guests.agent import fetch_machines_with_address, forget_silence
 from ...cluster.guests.consistent_state import fetch_machines_and_history
 from ...cluster.guests.machines import GUEST_LIST_ENDPOINTS, fetch_machines
 from ...cluster.guests.networks import parse_ip, parse_mac
@@ -89,7 +89,7 @@ def list_machines(
     if selection.shown or filters.whole_node:
         details.merge(fetch_details(selection))
     selection = selection.with_details(details)
-    record_unknown_qemu_states(reader, _list_machines_without_details(selection))
+    record_unknown_qemu_states(reader, _list_machines_with_reported_states(selection))
     usages = (machine.usage for machine in selection.shown)
     figures = details.peaks + details.load_causes + details.load
     details.notes += describe_rates(usages, figures, details.resolution)
@@ -104,8 +104,8 @@ def list_machines(
     return _build_report(selection, details)
 
 
-def _list_machines_without_details(selection: Selection) -> list[Machine]:
-    """Return the rows of a list without details, or the machines that a QEMU state may match."""
+def _list_machines_with_reported_states(selection: Selection) -> list[Machine]:
+    """Return the machines for which a row or the status filter relies on pvestatd's report."""
     filters = selection.filters
     if filters.status in QEMU_STATES:
         running_ids = replace(filters, status="running").select_ids(selection.all_machines)
@@ -247,9 +247,13 @@ def _fetch_selection(
     machines = _fetch_all_machines(reader, filters.node)
     filters = filters.choose_between_name_and_id(machines)
     owner_ids, notes = _fetch_address_matches(reader, filters, machines)
+    running_ids = {machine.vm_id for machine in machines if machine.status == "running"}
     machines, history = _fetch_corrected_machines(
         reader, filters, machines, owner_ids, period, wants_details
     )
+    for vm in machines:  # the search may have taken a VM's pause for a lack of its guest agent
+        if vm.type == "qemu" and vm.vm_id in running_ids and vm.status != "running":
+            forget_silence(reader, vm)
     shown_ids = filters.select_ids(machines, owner_ids)
     return Selection(reader, filters, machines, shown_ids, history, period, wants_details), notes
 
@@ -324,6 +328,7 @@ def _fetch_address_matches(
     """Find the machines that have the IP or MAC address given in the name filter.
 
     Return their IDs, and if there are none, notes on the machines whose addresses are unknown.
+    With a filter such as status=paused, this misses a VM that was paused after pvestatd's report.
     """
     if not (parse_ip(filters.name) or parse_mac(filters.name)):
         return set(), []

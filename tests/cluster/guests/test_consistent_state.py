@@ -10,7 +10,7 @@ from src.cluster.tasks.task_lists import TaskHistory
 from src.transport.failover import open_reader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_task_at
-from tests.support.faults import delay_response, silence_qemu
+from tests.support.faults import delay_response, silence_guest_agent, silence_qemu
 from tests.support.overrides import (
     ensure_response,
     set_machine,
@@ -802,3 +802,35 @@ def test_a_stop_on_another_node_does_not_outdate_a_status(start_cluster):
     elsewhere = add_task("qmstop", node="pve2", uptime=30 * DAY + 100)  # after pve2's report
     start_cluster(FAILED_LIST, add_task("qmstart", 150), elsewhere)
     assert look_up().status == "running"
+
+
+def test_a_hung_busy_node_leaves_time_for_the_guest_of_another(start_cluster):
+    busy = (
+        set_response("/cluster/tasks", []),
+        add_task("aptupdate", 5, "", node="pve2", status=None),
+    )
+    hangs = hang_requests("pve2", ("qemu", "lxc", "status", "tasks?source=all"))
+    resumed = set_resource("qemu/100", status="paused"), add_task("qmresume")
+    start_cluster(*busy, *resumed, set_live_status("running"), *hangs)
+    result = new_client().get_all_machines(name="100")
+    assert result.machines[0].status == "running"
+    assert "latest tasks" in result.notes[-1]
+
+
+def test_a_search_during_a_pause_does_not_hide_the_address_afterwards(start_cluster):
+    paused = add_task("qmpause"), set_live_status("paused"), silence_guest_agent(100)
+    up = set_machine("qemu/100", uptime=DAY)
+    cluster = start_cluster(up, *paused)
+    client = new_client()
+    assert not client.get_all_machines(name="192.0.2.77").machines
+    cluster.clock.sleep(60)
+    cluster.change_to(build_recording(up, OWN_ADDRESS, set_live_status("running")))
+    assert [machine.vm_id for machine in client.get_all_machines(name="192.0.2.77")] == [100]
+
+
+def test_an_unexplained_state_does_not_wait_behind_outdated_ones(start_cluster, monkeypatch):
+    hung = add_vms([98, 99], "paused", "qmresume", seconds=60)
+    saving = set_resource("qemu/100", status="save-vm"), add_task("qmsnapshot", 10)
+    cluster = start_cluster(*hung, *saving, set_live_status("running"))
+    limit_request_queues(monkeypatch, cluster.clock)
+    assert fetch_statuses()[100] == "running"
