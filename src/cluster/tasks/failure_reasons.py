@@ -139,7 +139,7 @@ def parse_failure_reason(status: str, log: list[str]) -> str:
     if "apt-get update" in status and (errors := _parse_apt_errors(log)):
         return _join_lines(errors[:MAX_QUOTED_LINES])
     if status == KILLED_STATUS:
-        status += ": its process may have been killed"
+        status += ": the task's process may have been killed"
     programs = [*PROGRAM_NAME.findall(status), *HELPER_PROGRAMS]
     cause = _parse_root_cause(log, programs)
     if CPU_FEATURE_ERROR in cause:

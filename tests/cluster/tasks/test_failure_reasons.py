@@ -414,7 +414,7 @@ def test_the_cause_of_a_failure_is_extracted_from_the_log(status, log, reason):
         pytest.param(
             "unexpected status",
             ["QEMU Guest Agent is not running - VM 100 qga command 'guest-ping' failed"],
-            "unexpected status: its process may have been killed",
+            "unexpected status: the task's process may have been killed",
             id="a task that was killed",
         ),
         pytest.param(

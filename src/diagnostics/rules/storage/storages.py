@@ -412,7 +412,11 @@ def _explain_forecast(reader: ClusterReader, shortage: Shortage) -> Iterator[str
 
 
 def _explain_backups(reader: ClusterReader, shortage: Shortage) -> Iterator[str]:
-    """Say how backups may fill a space. A recurring peak suggests that vzdump.conf prunes."""
+    """Say how backups may fill a space.
+
+    A forecast for a recurring peak suggests that vzdump.conf prunes. Without such a forecast, that
+    pruning goes unnoticed here, so the text gives only the settings and a possibility.
+    """
     _, group, forecast = shortage
     may_accumulate = not (forecast.peak or forecast.is_filled_by_others)
     if may_accumulate and (cause := explain_missing_pruning(reader, _select_holders(group))):
