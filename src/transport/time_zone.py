@@ -9,8 +9,10 @@ Known limits:
 - A clock that has been set right since an event still gives a false past, and times stay shifted.
 - A stop, a crash or a second migration within the offset of a migration can be misread. So can the
   order of events on two nodes, such as a node's crash and HA's recovery of its guests.
-- A boot can still look like a crash if it set the clock back, or if the clock that gives the `Date`
-  has jumped ahead since, and fewer than three nodes are online.
+- A boot can still look like a crash if it set the clock back, or if the clock is ahead and the boot
+  has no startall task yet.
+- With fewer than three nodes online, a jump ahead of the clock that gives the `Date` can invent a
+  crash of that node, and restarts of its guests.
 - An offline node has no offset. The others' are cached for ten minutes, also after a failover.
 - If only a node's `time` hangs, the history waits up to 3 s for it, and that node has no offset.
 """

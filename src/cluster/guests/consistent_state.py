@@ -17,7 +17,8 @@ Known limits:
 - A status's timeout includes its wait in the node's queue of two. Behind two slow statuses, the
   node's other outdated guests are therefore unknown, and its unexplained ones keep their state.
 - Each call has its own queues, so overlapping lists can still delay a power action.
-- After a wait for a hung node, every status has only the reader's grace of one second.
+- After a wait for a hung node, the statuses and a busy node's ended tasks have only the reader's
+  grace of one second.
 """
 
 from collections.abc import Collection

@@ -95,7 +95,7 @@ NODE_TASKS: Endpoint[NodeTaskIndex] = Endpoint(
     parse=parse_task_index,
 )
 ENDED_NODE_TASKS = Endpoint(
-    "nodes/{node}/tasks?limit=500", "latest tasks", DETAIL_TIMEOUT, parse=parse_tasks
+    "nodes/{node}/tasks?limit=500", NO_GAP, DETAIL_TIMEOUT, parse=parse_tasks
 )
 RECENT_TASK_AGE = 20  # seconds; more than the age of a cached NODE_TASKS
 
@@ -283,12 +283,18 @@ def fetch_later_tasks(reader: ClusterReader) -> list[Task]:
     since = reader.now - RECENT_TASK_AGE
     quiet_nodes = {task.node for task in listed if 0 < task.end_time < since}
     busy_nodes = {task.node for task in listed}.intersection(reader.online) - quiet_nodes
-    ended = {
-        task.upid: task
-        for node, task in reader.fetch_node_rows(ENDED_NODE_TASKS, sorted(busy_nodes))
-        if task.node == node  # an old task carries the name that the node had before a rename
-    }
+    reader.prefetch(ENDED_NODE_TASKS, nodes=busy_nodes)
+    ended = {task.upid: task for node in sorted(busy_nodes) for task in _fetch_ended(reader, node)}
     return [*(task for task in listed if task.upid not in ended), *ended.values()]
+
+
+def _fetch_ended(reader: ClusterReader, node: str) -> list[Task]:
+    """A failure is a gap, but no timeout of the node, which would end the checks inside guests."""
+    tasks = reader.fetch_unrecorded(ENDED_NODE_TASKS, node)
+    if isinstance(tasks, ProxmoxError):
+        reader.gaps.add("latest tasks", tasks, node)
+        return []
+    return [task for task in tasks if task.node == node]  # an old one can have a former name
 
 
 def fetch_node_history(reader: ClusterReader, nodes: Collection[str]) -> TaskHistory:

@@ -817,6 +817,15 @@ def test_a_hung_busy_node_leaves_time_for_the_guest_of_another(start_cluster):
     assert "latest tasks" in result.notes[-1]
 
 
+def test_late_ended_tasks_do_not_end_the_checks_inside_the_guests(start_cluster):
+    busy = set_response("/cluster/tasks", []), add_task("qmsnapshot", 10, 112)
+    late = set_response("/nodes/pve1/tasks", []), delay_response("/nodes/pve1/tasks", 3.5)
+    start_cluster(*busy, *late, set_resource("qemu/100", status="paused"), report_age=0)
+    not_seen = str(new_client().get_overview(details=True).not_seen)
+    assert "latest tasks on pve1: no response in time" in not_seen
+    assert SKIPPED_GUEST_CHECKS not in not_seen
+
+
 def test_a_search_during_a_pause_does_not_hide_the_address_afterwards(start_cluster):
     paused = add_task("qmpause"), set_live_status("paused"), silence_guest_agent(100)
     up = set_machine("qemu/100", uptime=DAY)
