@@ -68,7 +68,7 @@ class ClusterReader:
         offline: The nodes that the cluster reports as offline. They are never queried.
         throttle: The queues that keep this tool call from overloading a node.
         gaps: The items that could not be checked.
-        timeouts: Each node's first unanswered request, even an optional one. A 595 does not count.
+        timeouts: Each node's first unanswered `fetch`, even an optional one. A 595 does not count.
     """
 
     def __init__(self, api: Api, timeout: float | None = None) -> None:

@@ -1,7 +1,7 @@
 """The overview's checks inside the guests: full disks, freezes, boot orders, addresses and limits.
 
 They need requests for each guest, so they run only on a small cluster, after all other checks, and
-only if no request has timed out. They give no good news, because each of them can miss a problem.
+only if the reader has no `timeouts`. They give no good news, because each can miss a problem.
 """
 
 from collections.abc import Iterator
