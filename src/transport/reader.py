@@ -280,7 +280,7 @@ class ClusterReader:
         return self.now - uptime if uptime else 0
 
     def fetch_earliest_boot_time(self, node: str) -> float:
-        """Like `fetch_boot_time`, but no task since the boot is older, even if the clock lags."""
+        """Return the boot time minus the clock's lag, so that no task of this boot precedes it."""
         boot_time = self.fetch_boot_time(node)
         return boot_time and boot_time - self.fetch_clock_tolerance(node).lag
 

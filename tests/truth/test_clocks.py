@@ -216,6 +216,47 @@ def test_one_other_nodes_lag_hides_no_restart_on_the_right_node(monkeypatch):
     assert "restarted without a Proxmox task" in str(lines)
 
 
+def test_a_backup_that_a_leading_clock_has_dated_explains_a_restart(monkeypatch):
+    def back_up_in_stop_mode(sim, container):
+        with sim.guest_task(container, "dump", USER):
+            guest_actions.reboot_from_inside(sim, container)
+
+    def back_up(sim, node):
+        sim.schedule(NOW - HOUR, back_up_in_stop_mode, add_guest(sim, node, "lxc"))
+
+    clock = WrongClock("pve2", 7 * MINUTE)
+    text = str(read_overview(monkeypatch, build_history(back_up, "pve2"), clock))
+    assert "CT 100" in text
+    assert "restarted" not in text
+
+
+def test_a_task_just_after_the_boot_of_a_lagging_node_is_still_running(monkeypatch):
+    def reboot(sim, node):
+        vm = add_guest(sim, node, "qemu")
+        sim.schedule(NOW - 6 * MINUTE, node_actions.shut_down, sim.history.nodes[node], MINUTE)
+        sim.schedule(NOW - MINUTE, Simulation.begin_task, node, "qmsnapshot", vm.vm_id, USER)
+
+    start_replay(monkeypatch, build_history(reboot, "pve2"), WrongClock("pve2", -7 * MINUTE))
+    (vm,) = new_client().get_all_machines()
+    assert vm.task
+
+
+def test_an_old_boot_without_its_startall_is_dated_by_the_lagging_clock(monkeypatch):
+    history = build_history(reboot_and_start, "pve2")
+    history.tasks.remove([task for task in history.tasks if task.type == "startall"][-1])
+    expected = read_overview(monkeypatch, history, WrongClock("pve2", 0))
+    assert read_overview(monkeypatch, history, WrongClock("pve2", -7 * MINUTE)) == expected
+
+
+def test_a_power_action_ignores_the_offsets_that_came_with_its_time_zone(monkeypatch):
+    start_replay(monkeypatch, build_history(cut_power, "pve2"), WrongClock("pve2", -40))
+    api = new_client().api
+    readers = ClusterReader(api), ClusterReader(api.for_power_action(50))
+    for reader in readers:
+        reader.fetch_time_zone()
+    assert [reader.fetch_clock_offsets().get("pve2") for reader in readers] == [-40, None]
+
+
 def test_a_reader_without_the_time_zone_does_not_look_the_clocks_up(monkeypatch):
     start_replay(monkeypatch, build_history(cut_power, "pve2"), WrongClock("pve2", -40))
     urls = record_requests(monkeypatch)

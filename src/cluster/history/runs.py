@@ -136,7 +136,7 @@ def fetch_runs(history: TaskHistory, machine: Machine) -> list[Run]:
 def _probe_restart_by_each_clock(
     history: TaskHistory, machine: Machine, run: Run, time: float
 ) -> bool:
-    """The uptime began at `time` by the call's clock, but the node's clock has dated the tasks."""
+    """Whether an uptime shows a restart both by the call's clock and by the node's."""
     is_restart = partial(_probe_restart_without_task, history, machine, run)
     if not is_restart(time):
         return False

@@ -284,12 +284,17 @@ def fetch_later_tasks(reader: ClusterReader) -> list[Task]:
     quiet_nodes = {task.node for task in listed if 0 < task.end_time < since}
     busy_nodes = {task.node for task in listed}.intersection(reader.online) - quiet_nodes
     reader.prefetch(ENDED_NODE_TASKS, nodes=busy_nodes)
-    ended = {task.upid: task for node in sorted(busy_nodes) for task in _fetch_ended(reader, node)}
+    ended = {
+        task.upid: task for node in sorted(busy_nodes) for task in _fetch_ended_tasks(reader, node)
+    }
     return [*(task for task in listed if task.upid not in ended), *ended.values()]
 
 
-def _fetch_ended(reader: ClusterReader, node: str) -> list[Task]:
-    """A failure is a gap, but no timeout of the node, which would end the checks inside guests."""
+def _fetch_ended_tasks(reader: ClusterReader, node: str) -> list[Task]:
+    """Return a node's latest ended tasks, or record a gap.
+
+    A timeout is not held against the node, because that would end the checks inside guests.
+    """
     tasks = reader.fetch_unrecorded(ENDED_NODE_TASKS, node)
     if isinstance(tasks, ProxmoxError):
         reader.gaps.add("latest tasks", tasks, node)

@@ -6,7 +6,7 @@ import pytest
 
 from src.cluster.guests.consistent_state import fetch_machines_and_history
 from src.cluster.guests.machines import fetch_machines
-from src.cluster.tasks.task_lists import TaskHistory
+from src.cluster.tasks.task_lists import TaskHistory, fetch_later_tasks
 from src.transport.failover import open_reader
 from tests.support.changing_cluster import ChangingCluster, new_client
 from tests.support.events import START, add_task_at
@@ -843,3 +843,21 @@ def test_an_unexplained_state_does_not_wait_behind_outdated_ones(start_cluster, 
     cluster = start_cluster(*hung, *saving, set_live_status("running"))
     limit_request_queues(monkeypatch, cluster.clock)
     assert fetch_statuses()[100] == "running"
+
+
+def test_the_ended_tasks_replace_running_rows_and_omit_a_former_name(start_cluster):
+    running = {"upid": "a", "node": "pve1", "type": "qmstop", "id": "100", "starttime": NOW - 5}
+    ended = running | {"status": "OK", "endtime": NOW}
+    start_cluster(
+        set_response("/cluster/tasks", [running]),
+        set_response("/nodes/pve1/tasks", [ended, ended | {"upid": "b", "node": "former"}]),
+    )
+    tasks = fetch_later_tasks(open_reader(new_client().api, 10, []))
+    assert [(task.upid, task.status) for task in tasks] == [("a", "OK")]
+
+
+def test_a_lookup_whose_status_fails_is_not_told_to_look_the_vm_up(start_cluster):
+    start_cluster(*NO_REPORT)
+    gaps = new_client().get_all_machines(name="100").notes[-1]
+    assert "live machine status on pve1" in gaps
+    assert "shown as running" not in gaps

@@ -14,6 +14,8 @@ from ....text.formatting import format_bytes
 from ....transport.values import parse_int
 from ..selection import Details, Selection
 
+# pvestatd takes at most this much in a round, which a Linux guest's last report may still include.
+MAX_BALLOON_STEP = 100 * 1024**2
 WINDOWS_BALLOON_NOTE = (
     "Windows counts memory that ballooning has taken as used, so its past figures can overstate "
     "its need."
@@ -48,7 +50,7 @@ def fetch_live_states(selection: Selection) -> Details:
                 ballooned=True,
             )
             note = f"{vm.short} was ballooned down from {format_bytes(vm.memory_total)} of memory."
-            if selection.period and counts_balloon_as_used(status, balloon):
+            if selection.period and counts_balloon_as_used(status, balloon + MAX_BALLOON_STEP):
                 note += f" {WINDOWS_BALLOON_NOTE}"
             details.notes.append(note)
     return details

@@ -130,6 +130,6 @@ def _explain_memory(reboot: Reboot, tied: list[Machine]) -> str:
 
 
 def _fetch_configured_memory(reader: ClusterReader, machine: Machine) -> int:
-    """A ballooned VM's `memory_total` is what it has left, according to the same response."""
+    """Return the configured size. A ballooned VM's `memory_total` is only what it has left."""
     status = reader.fetch_dict(build_live_status_endpoint(machine)) if machine.ballooned else {}
     return parse_int(status.get("maxmem")) or machine.memory_total or 0

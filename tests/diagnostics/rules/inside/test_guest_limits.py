@@ -206,3 +206,17 @@ def test_the_limits_cost_the_overview_no_request(ask, monkeypatch, count):
     monkeypatch.setattr("src.diagnostics.rules.inside.overview._check_limits", lambda *_: [])
     ask(*state)
     assert sorted(urls) == with_limits
+
+
+def test_a_plain_list_requests_no_configuration_for_a_lesser_wait(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    text = ask(*limit_cpu(pressurecpusome=30, pressurememorysome=60), tool="list_machines").text
+    assert "VM 100 (web) waited mainly for memory" in text
+    assert not [url for url in urls if "/100/config" in url]
+
+
+def test_a_vm_that_the_overview_had_no_time_for_is_not_asked_about_its_balloon(ask, monkeypatch):
+    urls = record_requests(monkeypatch)
+    text = ask(run_only_vms(5, agent_seconds=2.5), set_balloon(104)).text
+    assert "VM 104 (vm104): not checked in time" in text
+    assert not [url for url in urls if "/104/status" in url]

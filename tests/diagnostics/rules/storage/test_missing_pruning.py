@@ -3,7 +3,14 @@
 import pytest
 
 from tests.support.overrides import set_response, set_row, set_storage
-from tests.support.storage_series import count_nights, list_space_problems, replay_host, set_history
+from tests.support.shared_pools import share_space
+from tests.support.storage_series import (
+    STEPS,
+    count_nights,
+    list_space_problems,
+    replay_host,
+    set_history,
+)
 
 JOBS = "/cluster/backup"
 CAUSE = "Old backups may be taking the space"
@@ -65,6 +72,8 @@ OTHER_STATES = {
     "a hidden configuration": [set_job(), set_response("/storage", [])],
     "an unread configuration": [set_job(), set_response("/storage", None, 500, "got timeout")],
     "a disabled job": [set_job(enabled=0)],
+    "an expired job": [set_job(schedule="2020-01-01 21:00", **{"next-run": None})],
+    "only a job without a storage": [set_job(storage=None)],
     "another storage": [set_job(storage="nas")],
     "another node": [set_job(node="pve2")],
 }
@@ -74,4 +83,12 @@ OTHER_STATES = {
 def test_old_backups_are_no_cause_if_they_may_be_pruned_or_no_job_writes(monkeypatch, state):
     problem = find_problem(monkeypatch, *FULL, *OTHER_STATES[state])
     assert "95% full" in problem
+    assert CAUSE not in problem
+
+
+def test_old_backups_are_no_cause_if_other_data_takes_the_space(monkeypatch):
+    state = share_space(lambda age: 200 + 20 * count_nights(age), {"usb": lambda _: 600}, STEPS[0])
+    on_server = set_row("/nodes/pve/storage", "storage", "usb", type="nfs")
+    problem = find_problem(monkeypatch, *state, on_server, set_job())
+    assert "check what else uses the space" in problem
     assert CAUSE not in problem

@@ -61,9 +61,10 @@ def set_balloon(vm="qemu/100", node="pve1", **figures):
         ({"mem": 31, "freemem": 1}, {"since": "1d"}, True),
         ({"mem": 31, "freemem": 1}, {}, False),
         ({"mem": 13, "freemem": 1}, {"since": "1d"}, False),
+        ({"mem": 14.0625, "freemem": 1}, {"since": "1d"}, False),
         ({"mem": 16}, {"since": "1d"}, False),
     ],
-    ids=["Windows", "no period", "Linux", "no report"],
+    ids=["Windows", "no period", "Linux", "Linux while it shrinks", "no report"],
 )
 def test_a_period_says_that_windows_counts_its_balloon_as_used(ask, figures, period, has_note):
     notes = ask(*set_balloon(**figures), tool="list_machines", name="100", **period).data["notes"]
